@@ -1,8 +1,8 @@
 """Azure pipelines run step by step on this machine, by a small runner of our own: there is no local one to install.
 
 What is real: the shipped files, their parameters, variables, conditions and order, and every script, in the shell and with
-the environment that an agent gives it. What stands in: the tasks (checkout, UsePythonVersion, PublishTestResults, the
-artifacts), each in a few lines that keep what matters of its contract. It refuses what it does not know: a step is never
+the environment that an agent gives it. What stands in: the tasks (checkout, UsePythonVersion, PublishTestResults, secure
+files, artifacts), each in a few lines that keep what matters of its contract. It refuses what it does not know: a step is never
 skipped in silence.
 """
 
@@ -23,7 +23,8 @@ import yaml
 
 _PARAMETER = re.compile(r"\$\{\{ parameters\.(\w+) \}\}")
 _WRAPPED = re.compile(r"\$\{\{ if (eq|ne)\(trim\(parameters\.(\w+)\), ''\) \}\}")
-_WORD = re.compile(r"\$\{\{ if eq\(parameters\.(\w+), '(\w+)'\) \}\}")
+_WORD = re.compile(r"\$\{\{ if eq\(parameters\.(\w+), '([\w-]+)'\) \}\}")
+_EACH = re.compile(r"\$\{\{ each variable in parameters\.(\w+) \}\}")
 _RESULT = re.compile(r"\$\[ dependencies\.(\w+)\.result \]")
 _IF_VARIABLE = re.compile(r"and\(succeeded\(\), eq\(variables\['(\w+)'\], '(\w+)'\)\)")
 _COUNTER = re.compile(r"\$\[counter\('\w+', 1\)\]")
@@ -50,6 +51,8 @@ class Agent:
     folder: Path
     variables: dict[str, str]
     environment: dict[str, str]
+    groups: dict[str, dict[str, str]] = field(default_factory=dict)
+    secure_files: dict[str, str] = field(default_factory=dict)
     runs: int = 0
     attempt: int = 1
 
@@ -86,9 +89,10 @@ class Agent:
             if again and again[name].result == "Succeeded" and all(jobs[need] is again[need] for need in needs):
                 jobs[name] = again[name]
                 continue
-            own = {
-                key: _RESULT.sub(lambda found: jobs[found[1]].result, text) for key, text in job.get("variables", {}).items()
-            }
+            given = job.get("variables", {})
+            if isinstance(given, list):
+                given = {key: text for one in given for key, text in self.groups[one["group"]].items()}
+            own = {key: _RESULT.sub(lambda found: jobs[found[1]].result, text) for key, text in given.items()}
             jobs[name] = self._job(name, job, own)
         return jobs
 
@@ -114,10 +118,11 @@ class Agent:
         temporary.mkdir()
         common = dict(self.variables)
         attempts = {"System.StageAttempt": str(self.attempt), "System.JobAttempt": str(self.attempt)}
-        self.variables |= {"Pipeline.Workspace": str(work.parent), **attempts, **own}
+        self.variables |= {"Pipeline.Workspace": str(work.parent), "Agent.TempDirectory": str(temporary), **attempts, **own}
+        secret = {*_SECRETS, *(key for group in self.groups.values() for key in group)}
         environment = {
             **self.environment,
-            **{key.upper().replace(".", "_"): value for key, value in self.variables.items() if key not in _SECRETS},
+            **{key.upper().replace(".", "_"): value for key, value in self.variables.items() if key not in secret},
             "TMPDIR": str(temporary),
         }
         steps = job["strategy"]["runOnce"]["deploy"]["steps"] if "deployment" in job else job["steps"]
@@ -179,6 +184,11 @@ class Agent:
             case "UsePythonVersion@0":
                 environment["PATH"] = f"{_new_python(work.parent / 'python')}{os.pathsep}{environment['PATH']}"
                 return True
+            case "DownloadSecureFile@1":
+                name = inputs["secureFile"]
+                if name in self.secure_files:
+                    Path(self.variables["Agent.TempDirectory"], name).write_text(self.secure_files[name])
+                return name in self.secure_files
             case "PublishTestResults@2":
                 return _published(work / inputs["testResultsFiles"], inputs)
             case "DownloadPipelineArtifact@2":
@@ -194,6 +204,9 @@ def _filled(value: Any, parameters: dict[str, str]) -> Any:
         for key, item in value.items():
             if not key.startswith("${{"):
                 filled[key] = _filled(item, parameters)
+            elif each := _EACH.fullmatch(key):
+                assert item == {"${{ variable.key }}": "${{ variable.value }}"}
+                filled |= parameters[each[1]]
             elif _holds(key, parameters):
                 filled |= _filled(item, parameters)
         return filled

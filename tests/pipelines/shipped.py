@@ -7,7 +7,9 @@ from functools import cache
 from pathlib import Path
 from types import MappingProxyType
 
-from meshkit_chaos.pipelines.settings import PLATFORMS, PipelineSettings, checked
+from msgspec import structs
+
+from meshkit_chaos.pipelines.settings import PLATFORMS, Cluster, PipelineSettings, checked
 from meshkit_chaos.pipelines.writing import definitions
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -31,12 +33,21 @@ USERS = checked(
         pages=True,
     )
 )
+CLUSTERS = structs.replace(
+    USERS,
+    shards=1,
+    clusters=(
+        Cluster(id="eu-1", environment="staging/mesh.yaml", runs_on=("self-hosted",), secret_files=("KUBECONFIG",)),
+        Cluster(id="us-1", environment="staging/mesh.yaml", secrets=("MESH_TOKEN",), secret_files=("KUBECONFIG", "CA")),
+        Cluster(id="lab", environment="etcd-lab.yaml"),
+    ),
+)
 
 
 @cache
-def users_files() -> Mapping[str, str]:
+def users_files(settings: PipelineSettings = USERS) -> Mapping[str, str]:
     """Every file of every platform, as `pipelines init` writes it, with all that can be asked for."""
-    return MappingProxyType({place: text for platform in PLATFORMS for place, text in definitions(platform, USERS).items()})
+    return MappingProxyType({place: text for platform in PLATFORMS for place, text in definitions(platform, settings).items()})
 
 
 def own_files() -> dict[str, str]:

@@ -7,7 +7,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from shipped import own_files, users_files
+from shipped import CLUSTERS, own_files, users_files
 
 from meshkit_chaos.pipelines.pins import PINS
 
@@ -53,6 +53,13 @@ def test_our_own_definitions_pass(name: str, tmp_path: Path) -> None:
 def test_what_users_get_passes(name: str, tmp_path: Path) -> None:
     """With several environments, shards, tags and native builds."""
     done = checked(name, users_files(), tmp_path)
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
+@pytest.mark.parametrize("name", [name for name in CHECKERS if not name.endswith("of actions")])
+def test_a_matrix_of_clusters_passes(name: str, tmp_path: Path) -> None:
+    """With runners, secrets and secret files of their own."""
+    done = checked(name, users_files(CLUSTERS), tmp_path)
     assert done.returncode == 0, done.stdout + done.stderr
 
 

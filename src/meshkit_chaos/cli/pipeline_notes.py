@@ -11,6 +11,9 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
+from msgspec import structs
+
+from meshkit_chaos.cli.pipeline_clusters import secrets_to_make
 from meshkit_chaos.cli.pipeline_needs import needs
 from meshkit_chaos.gate.load import load_policy
 from meshkit_chaos.pipelines.settings import PipelineSettings, Platform
@@ -41,17 +44,26 @@ def notes(platform: Platform, settings: PipelineSettings, folder: Path) -> Itera
         path = folder / name
         found = load_environment(path.read_bytes(), path=str(path)).value if path.is_file() else None  # it may be an id
         if found is not None:
-            yield from needs(found, name, settings, folder)
+            yield from needs(found, name, _on_its_runners(settings, name), folder)
         elif path.is_file():
             yield f"{name} is not right, so no night runs on it: mend it (`meshkit-chaos lint {name}`), and write these again"
     where = "the repository" if platform == "github" else "the pipeline"
-    for who, names in (("runs read", settings.run_secrets), ("who tells people reads", settings.secrets)):
+    for cluster in settings.clusters:
+        yield from secrets_to_make(cluster, platform)
+    shared = () if settings.clusters else settings.run_secrets
+    for who, names in (("runs read", shared), ("who tells people reads", settings.secrets)):
         if names:
             yield f"{who} {', '.join(names)}: make secrets of {where} by these names"
     if settings.routes:
         if not _has_schedule(folder / settings.policy):
             yield f"{settings.policy} says of no nightly when it is expected (`nightly:`); chaos-watch fails until it does"
         yield f"{_SCHEDULES[platform]}: let another scheduler run `notify watch` as well"
+
+
+def _on_its_runners(settings: PipelineSettings, environment: str) -> PipelineSettings:
+    """What a hosted machine lacks does not matter where every cluster of an environment has a runner of its own."""
+    runners = [one.runs_on for one in settings.clusters if one.environment == environment]
+    return structs.replace(settings, runs_on=runners[0]) if runners and all(runners) else settings
 
 
 def _server(folder: Path) -> str:

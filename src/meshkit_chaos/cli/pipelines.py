@@ -45,7 +45,8 @@ def pipelines_command() -> None:
 @click.option("--force", is_flag=True, help="Write over files that are there.")
 @click.option("--file", "-f", "file", default="chaos-scenarios.yaml", show_default=True, help="The scenario file.")
 @click.option("--tests", default="chaos-scenarios.test.yaml", show_default=True, help="Its tests.")
-@click.option("--env", "environments", metavar="FILE|ID", multiple=True, help="Where the nightly runs; repeatable.  [required]")
+@click.option("--env", "environments", metavar="FILE|ID", multiple=True, help="Where the nightly runs; repeatable.")
+@click.option("--matrix", metavar="FILE", default="", help="Instead of --env: clusters, each with its own runner and secrets.")
 @click.option("--tag", "tags", multiple=True, help="Only scenarios with this tag; repeatable.")
 @click.option(
     "--shards", type=click.IntRange(1, 64), default=1, show_default=True, help="Jobs that share each environment's work."
@@ -96,6 +97,7 @@ def init_command(platform: Platform, folder: Path, force: bool, form: str, **giv
     The nightly keeps all runs as pages, too: the artifact chaos-dashboard. With --routes they tell people, and there are two
     more: one for the workflow that releases, and one that tells when the nightly did not come. The file must be there: the
     names of the secrets come from it.
+    With --matrix each cluster has a job, which gets the secrets of no other.
     Nothing is overwritten without --force: ends with 4, and says what is in the way, if one of the files is there.
     """
     from meshkit_chaos.cli.pipeline_notes import notes  # noqa: PLC0415  # only here
@@ -122,6 +124,7 @@ def init_command(platform: Platform, folder: Path, force: bool, form: str, **giv
 
 def _settings(platform: Platform, folder: Path, given: dict[str, object]) -> PipelineSettings:
     """The settings of a command line, and that line itself, so that the files can be written again."""
+    from meshkit_chaos.cli.pipeline_clusters import settings_of_matrix  # noqa: PLC0415  # only here
     from meshkit_chaos.cli.pipeline_secrets import secrets_of_routes, secrets_of_runs  # noqa: PLC0415  # only here
 
     words = ["meshkit-chaos", "pipelines", "init", platform]
@@ -135,10 +138,14 @@ def _settings(platform: Platform, folder: Path, given: dict[str, object]) -> Pip
             words += [f"{parameter.opts[0]}={item}" for item in (value if isinstance(value, tuple) else (value,))]
     if given["routes"]:
         given |= secrets_of_routes(folder / str(given["routes"]), platform)
-    places = tuple(folder / name for name in given["environments"])  # type: ignore[attr-defined]  # click made a tuple
-    return checked(
-        PipelineSettings(command=shlex.join(words), run_secrets=secrets_of_runs(places, platform), **given)  # type: ignore[arg-type]  # click made them
-    )
+    if matrix := str(given.pop("matrix")):
+        if given["environments"]:
+            raise UsageError("--env and --matrix were both given", hint=f"make each environment a cluster in {matrix}")
+        given |= settings_of_matrix(folder, matrix, platform)
+    else:
+        places = tuple(folder / name for name in given["environments"])  # type: ignore[attr-defined]  # click made a tuple
+        given["run_secrets"] = secrets_of_runs(places, platform)
+    return checked(PipelineSettings(command=shlex.join(words), **given))  # type: ignore[arg-type]  # click made them
 
 
 def _write(path: Path, text: str) -> None:

@@ -25,6 +25,16 @@ _EXPRESSION: Final = re.compile(r"\$\{\{|\$\(|##vso|::")
 MOST_SHARDS: Final = 64
 
 
+class Cluster(Struct, frozen=True, kw_only=True):
+    """One job of a night. ``secrets``: variables that hold a secret; ``secret_files``: those that name a file with one."""
+
+    id: str
+    environment: str
+    runs_on: tuple[str, ...] = ()
+    secrets: tuple[str, ...] = ()
+    secret_files: tuple[str, ...] = ()
+
+
 class PipelineSettings(Struct, frozen=True, kw_only=True):
     """What ``pipelines init`` is told.
 
@@ -40,6 +50,7 @@ class PipelineSettings(Struct, frozen=True, kw_only=True):
     ``allow_commands``: runs may start commands that documents name, on the branches that the pipelines run on and never for a
     pull request.
     ``pages``: the dashboard is deployed to GitHub Pages, where others may read it. ``command``: how to write the files again.
+    ``clusters``: each has a job with its own runner and secrets; ``environments`` and ``run_secrets`` are those of them all.
     """
 
     file: str
@@ -66,6 +77,12 @@ class PipelineSettings(Struct, frozen=True, kw_only=True):
     watch_cron: str = "47 8 * * *"
     allow_commands: bool = False
     pages: bool = False
+    clusters: tuple[Cluster, ...] = ()
+
+    @property
+    def secret_files(self) -> tuple[str, ...]:
+        """Those of all clusters, each once."""
+        return tuple(dict.fromkeys(name for one in self.clusters for name in one.secret_files))
 
     @property
     def parts(self) -> tuple[str, ...]:
@@ -78,6 +95,16 @@ class PipelineSettings(Struct, frozen=True, kw_only=True):
         environments = [name for name in self.environments if name.endswith((".yaml", ".yml"))]
         named = (self.file, self.tests, *environments, self.simulated, self.policy, self.routes)
         return tuple(dict.fromkeys(name for name in named if name))
+
+
+def is_path(text: str) -> bool:
+    """Whether it is a plain path inside the repository."""
+    return _PATH.fullmatch(text) is not None and ".." not in text.split("/")
+
+
+def is_runner(text: str) -> bool:
+    """Whether it can be the label of a runner, or the name of a pool."""
+    return _RUNNER.fullmatch(text) is not None
 
 
 def _is_window(text: str) -> bool:
@@ -98,7 +125,7 @@ def checked(settings: PipelineSettings) -> PipelineSettings:
         **({"--simulated": settings.simulated} if settings.simulated else {}),
     }
     for option, path in [*paths.items(), *(("--env", environment) for environment in settings.environments)]:
-        if not _PATH.fullmatch(path) or ".." in path.split("/"):
+        if not is_path(path):
             raise UsageError(
                 f"{option} {path!r} is not a plain path inside the repository", hint="letters, digits, `_`, `-`, `.` and `/`"
             )
@@ -114,7 +141,9 @@ def checked(settings: PipelineSettings) -> PipelineSettings:
     if not _is_window(settings.spread):
         raise UsageError(f"--spread {settings.spread!r} is no window", hint="a duration such as 10s; 0s for none")
     if not settings.environments:
-        raise UsageError("no environment is named", hint="--env etcd-lab.yaml, as often as there are environments")
+        raise UsageError("no environment is named", hint="--env etcd-lab.yaml, as often as there are environments; or --matrix")
+    if settings.clusters and settings.shards > 1:
+        raise UsageError("--shards would let several jobs break one cluster at once", hint="leave it out with --matrix")
     if not 1 <= settings.shards <= MOST_SHARDS:
         raise UsageError(f"--shards {settings.shards} is out of range", hint=f"1 to {MOST_SHARDS}")
     return settings

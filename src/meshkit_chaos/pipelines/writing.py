@@ -101,6 +101,6 @@ def _environment() -> Environment:
     return environment
 
 
-def _quoted(text: str) -> str:
-    """A YAML scalar that is exactly this text: JSON's quotes are YAML's."""
-    return json.dumps(text, ensure_ascii=False)
+def _quoted(value: object) -> str:
+    """YAML that is exactly this value, in one line: JSON is YAML."""
+    return json.dumps(value, ensure_ascii=False)
