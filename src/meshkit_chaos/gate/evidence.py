@@ -231,7 +231,8 @@ def _of_subject(
     candidates = {(one.invocation, one.scenario): one for one in by_commit}
     if policy.match == "digest" and scenarios:
         since = _horizon(policy, now)
-        recent = reader.results(Ask(scenarios=scenarios, since=since, newest=BY_DIGEST, invalidated=True))
+        clusters = len({name for one in policy.requirements for name in one.clusters}) or 1
+        recent = reader.results(Ask(scenarios=scenarios, since=since, newest=BY_DIGEST * clusters, invalidated=True))
         candidates |= {(one.invocation, one.scenario): one for one in (*recent, *failing)}
     own = {one.invocation for one in candidates.values() if subject.tested_by(one, policy.match)}
     announced = {one.invocation for one in by_commit} | own

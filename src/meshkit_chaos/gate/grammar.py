@@ -150,6 +150,10 @@ class RequirementText(Strict):
     )
     at_least: Whole | None = key("So many scenarios must be found, or the requirement is not met.", Requirement.at_least)
     environment_class: Line | None = key("Only results of this class (or glob) count.", examples=["etcd-lab-*"])
+    clusters: Names | None = key(
+        "Each of these must have passed by itself; results name theirs by `--subject cluster=NAME`.",
+        examples=[["eu-1", "us-1"]],
+    )
     fresh: Span | None = key("How old a result may be.")
     runs: Whole | None = key("So many runs of a scenario must have passed.")
     mode: Mode | None = key("`shadow` reports and neither blocks nor opens.")

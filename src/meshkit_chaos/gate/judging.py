@@ -38,7 +38,7 @@ _AGAIN: Final = "run it again for this subject, and import the results"
 def judged(about: RequiredScenario, evidence: Evidence, policy: Policy) -> Item:
     """The item of one required scenario."""
     item = (_failed(about) if about.against else None) or _absent(about) or _failed(about) or _undecided(about)
-    item = item or _unproven(about) or _less_demanded(about) or too_often(about, policy)
+    item = item or _unproven(about) or _less_demanded(about) or too_often(about, policy) or _not_in_each_cluster(about)
     if item is None:
         item = seldom_accepted(_compared(about, evidence, policy), about)
     first_bad, last_good = sightings(about, item.code)
@@ -189,6 +189,22 @@ def _unproven(about: RequiredScenario) -> Item | None:
         sentence = f"{counted(passed, 'run')} passed; {about.requirement.runs} are required"
         return item_of(about, "too-few-runs", sentence, remedy="run it more often for this subject", verdict="pass")
     return None
+
+
+def _not_in_each_cluster(about: RequiredScenario) -> Item | None:
+    """A pass in one cluster does not make up for another whose job never ended, or proved nothing."""
+    lacking: dict[str, Item] = {}
+    for cluster in about.requirement.clusters:
+        there = replace(about, own=tuple(one for one in about.own if one.subject.get("cluster") == cluster))
+        if not there.own:
+            lacking[cluster] = item_of(about, "missing", "no result of this subject", remedy=_AGAIN)
+        elif item := _undecided(there) or _unproven(there):
+            lacking[cluster] = item
+    if not lacking:
+        return None
+    first, *others = lacking
+    more = f"; no pass from {listed(others)} either" if others else ""
+    return structs.replace(lacking[first], sentence=f"cluster {first}: {lacking[first].sentence}{more}")
 
 
 def _from_the_future(about: RequiredScenario, result: PastScenario) -> Item:

@@ -94,6 +94,7 @@ def _requirement(text: RequirementText, around: GateText) -> Requirement:
         id=text.id,
         severity=text.severity or "",
         environment_class=text.environment_class or around.environment_class or "",
+        clusters=tuple(dict.fromkeys(text.clusters or ())),
         fresh=text.fresh or common.fresh,
         runs=text.runs or common.runs,
         mode=text.mode or common.mode,

@@ -7,8 +7,8 @@ nightly that the schedule expects. Whatever the policy asks for is there; nothin
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
-from dataclasses import dataclass
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, replace
 from typing import Final
 
 from msgspec import structs
@@ -42,6 +42,14 @@ class PlantedWorld:
         for invocation, results in (*self.before, (self.invocation, self.current)):
             history.add(invocation, results)
         return history
+
+    def also_in(self, clusters: Iterable[str]) -> PlantedWorld:
+        """With the subject's results once more from each of these clusters."""
+        more = []
+        for cluster in clusters:
+            own = {"invocation": f"planted-in-{cluster}", "subject": {**self.invocation.subject, "cluster": cluster}}
+            more.append((structs.replace(self.invocation, **own), tuple(structs.replace(one, **own) for one in self.current)))
+        return replace(self, before=(*self.before, *more))
 
 
 def opening_world(policy: Policy, *, now: int) -> PlantedWorld:

@@ -54,6 +54,22 @@ Change = Callable[[PastScenario], PastScenario | None]
 
 def self_test(policy: Policy, *, now: int) -> SelfTest:
     """Try a policy on planted evidence. Reads no history."""
+    anywhere = tuple(structs.replace(one, clusters=()) for one in policy.requirements)
+    tried = _in_one_cluster(structs.replace(policy, requirements=anywhere), now=now)
+    if not tried.control.open:
+        return tried
+    return structs.replace(tried, planted=(*tried.planted, *_without_a_cluster(policy, now=now)))
+
+
+def _without_a_cluster(policy: Policy, *, now: int) -> Iterator[Planted]:
+    """Everything passed in all clusters but one."""
+    every = {name for one in policy.requirements for name in one.clusters}
+    for silent in dict.fromkeys(one.clusters[0] for one in policy.requirements if one.clusters and one.mode == "blocking"):
+        world = opening_world(policy, now=now).also_in(sorted(every - {silent}))
+        yield _planted(f"no result from the cluster {silent}", "", _decision(policy, world, now=now))
+
+
+def _in_one_cluster(policy: Policy, *, now: int) -> SelfTest:
     world = opening_world(policy, now=now)
     control = _decision(policy, world, now=now)
     if not control.open:

@@ -76,6 +76,7 @@ class Requirement(Struct, frozen=True, kw_only=True):
     ``objectives`` empty: all of the scenario. ``severity``: this or a higher one. ``at_least``: so many scenarios must be
     found. ``environment_class`` may be a glob; empty: any. ``runs``: so many runs must have passed. ``simulated``: results of a
     simulated mesh count as if they were of a real one. ``failures``: of the subject's branch; None: only the subject counts.
+    ``clusters``: each of them must have passed by itself, as ``cluster`` in the subject of results tells.
     """
 
     id: str
@@ -92,6 +93,7 @@ class Requirement(Struct, frozen=True, kw_only=True):
     regression: bool = False
     simulated: bool = False
     failures: Failures | None = None
+    clusters: tuple[str, ...] = ()
 
 
 class Policy(Struct, frozen=True, kw_only=True):

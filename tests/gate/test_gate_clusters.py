@@ -1,0 +1,58 @@
+"""A requirement that names clusters wants a pass from each of them."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+from msgspec import structs
+
+from meshkit_chaos.gate.decide import decide
+from meshkit_chaos.gate.decision import Decision
+from meshkit_chaos.gate.evidence import BY_DIGEST, gather
+from meshkit_chaos.gate.load import load_policy
+from meshkit_chaos.gate.planted_world import SECOND, SUBJECT, PlantedWorld, opening_world, with_verdict
+from meshkit_chaos.gate.planting import self_test
+from meshkit_chaos.gate.policy import Policy
+from meshkit_chaos.judge.verdict import VerdictName
+
+NOW = 1_800_000_000 * SECOND
+CLUSTERS = [f"eu-{number}" for number in range(BY_DIGEST + 5)]
+
+
+@pytest.fixture(params=["commit", "digest"])
+def policy(request: pytest.FixtureRequest) -> Policy:
+    text = f"version: 1\nmatch: {request.param}\nrequirements: [{{id: all, scenarios: [leader-killed], clusters: {CLUSTERS}}}]"
+    loaded = load_policy(text.encode(), path="chaos-gate.yaml")
+    assert loaded.value is not None, loaded.problems
+    return loaded.value
+
+
+def decided(policy: Policy, world: PlantedWorld) -> Decision:
+    return decide(policy, gather(world.history(), policy, SUBJECT, now=NOW), subject=SUBJECT, now=NOW)
+
+
+def test_it_opens_with_the_last_cluster(policy: Policy) -> None:
+    """Before, it names those that are missing."""
+    world = opening_world(policy, now=NOW)
+    early = decided(policy, world.also_in(CLUSTERS[2:]))
+    assert (early.open, early.items[0].sentence) == (False, "cluster eu-0: no result of this subject; no pass from eu-1 either")
+    assert decided(policy, world.also_in(CLUSTERS)).open
+
+
+@pytest.mark.parametrize(
+    ("verdict", "hours", "code"), [("invalid", 1, "invalid"), ("pass", 48, "stale"), ("fail", 1, "failed")]
+)
+def test_newer_passes_elsewhere_make_up_for_nothing(policy: Policy, verdict: VerdictName, hours: int, code: str) -> None:
+    """One cluster's result is older than the passes of all the others."""
+    world = opening_world(policy, now=NOW).also_in(CLUSTERS)
+    *others, (invocation, (result,)) = world.before
+    older = structs.replace(with_verdict(result, verdict), at=result.at - hours * 3600 * SECOND)
+    decision = decided(policy, replace(world, before=(*others, (invocation, (older,)))))
+    assert (decision.open, decision.items[0].code) == (False, code)
+
+
+def test_the_self_test_leaves_a_cluster_out(policy: Policy) -> None:
+    """Besides all else that it plants."""
+    tried = self_test(policy, now=NOW)
+    assert (tried.control.open, tried.opened, tried.planted[-1].situation) == (True, (), "no result from the cluster eu-0")
