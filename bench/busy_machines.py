@@ -19,8 +19,7 @@ from pathlib import Path
 import httpx2
 
 from meshkit_chaos.cli.run_targets import sampler_for
-from meshkit_chaos.environments.capabilities import capabilities_of
-from meshkit_chaos.environments.simulated import SimulatedEnvironment
+from meshkit_chaos.environments.kinds.simulated.environment import SimulatedEnvironment
 from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_virtually
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.machine_series import MACHINE
@@ -30,7 +29,7 @@ from meshkit_chaos.journal.samples import Samples
 from meshkit_chaos.judge.excusing import HAD_ENOUGH
 from meshkit_chaos.judge.judge import judge
 from meshkit_chaos.measure.staged_machine import IDLE, Load, StagedMachine
-from meshkit_chaos.plan import Plan, make_plan
+from meshkit_chaos.plan import Plan, capabilities_of, make_plan
 from meshkit_chaos.run.runner import Order, run_once
 from meshkit_chaos.scenario.load import load_environment, load_scenarios
 
@@ -162,7 +161,6 @@ def recorded(plan: Plan, troubles: tuple[Spell, ...], folder: Path) -> Record:
         subject={},
         repeat=1,
         make_sampler=lambda: sampler_for(plan, mesh, clock, machine=StagedMachine(clock, mesh.load)),
-        collect_logs=list,
         readers=(mesh.told,),
         watched=False,
     )

@@ -10,13 +10,12 @@ from pathlib import Path
 from meshkit_chaos.cli.reading import load_both
 from meshkit_chaos.cli.standing_place import attach
 from meshkit_chaos.clock import SystemClock, boot_id, ulid
-from meshkit_chaos.environments.capabilities import attached_capabilities
 from meshkit_chaos.environments.registry import environment_folder
 from meshkit_chaos.environments.state import OpenRun, note_open_run
 from meshkit_chaos.faults import CATALOGUE, Aim, Kill, LeverCall, MemberState, Start
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.store import Journal
-from meshkit_chaos.plan import make_plan
+from meshkit_chaos.plan import capabilities_of, make_plan
 from meshkit_chaos.slo import Duration
 
 MEMBERS = ("a", "b", "c")
@@ -88,7 +87,7 @@ class FileMesh:
             calls, undo = CATALOGUE["lever"].inject(aim), CATALOGUE["lever"].revert(aim)
         scenarios, described, _ = load_both(self.folder / "scenarios.yaml", None)
         state = attach(described, {}, environment_id="files", allow=True, wait=Duration(0))
-        plan = make_plan(scenarios.scenarios[0], state.description, attached_capabilities(described), seed=1)
+        plan = make_plan(scenarios.scenarios[0], state.description, capabilities_of(described), seed=1)
         clock, run = SystemClock(), self.out / "runs" / "one-away" / "001"
         name = ulid(clock)
         before = {member: MemberState(up=True, paused=False) for member in MEMBERS}

@@ -12,7 +12,7 @@ from listening_lab import LISTENERS, one_killed
 
 from meshkit_chaos.cli.run import fresh_folder
 from meshkit_chaos.clock import boot_id
-from meshkit_chaos.environments.conditions import lacking
+from meshkit_chaos.environments.kinds.process.conditions import lacking
 from meshkit_chaos.environments.registry import environment_folder
 from meshkit_chaos.environments.state import OPEN_RUN, EnvironmentState, save_state, take_lease
 from meshkit_chaos.errors import CannotRun

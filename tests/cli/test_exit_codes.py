@@ -14,8 +14,8 @@ from command_lines import Ended, command, write_documents
 from virtual_runs import ENVIRONMENT, INDICATORS, Staged, document, invoke, scenario_text
 
 from meshkit_chaos.cli import app
+from meshkit_chaos.environments.kinds.simulated.environment import SimulatedEnvironment
 from meshkit_chaos.environments.registry import environment_folder
-from meshkit_chaos.environments.simulated import SimulatedEnvironment
 from meshkit_chaos.environments.state import Quarantine, quarantine, take_lease
 
 FAST = "[{converge: one-leader, within: 500ms}]"

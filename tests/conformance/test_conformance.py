@@ -17,12 +17,12 @@ from meshkit_chaos import conformance as kit
 from meshkit_chaos.cli.reading import load_environment_alone
 from meshkit_chaos.cli.standing_place import attach
 from meshkit_chaos.clock import SystemClock, ulid
-from meshkit_chaos.environments.attached import AttachedEnvironment
-from meshkit_chaos.environments.conditions import lacking
-from meshkit_chaos.environments.process import ProcessEnvironment
+from meshkit_chaos.environments.kinds.attached.environment import AttachedEnvironment
+from meshkit_chaos.environments.kinds.process.conditions import lacking
+from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
+from meshkit_chaos.environments.kinds.simulated.environment import SimulatedEnvironment
 from meshkit_chaos.environments.protocol import Environment
 from meshkit_chaos.environments.registry import environment_folder
-from meshkit_chaos.environments.simulated import SimulatedEnvironment
 from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_virtually
 from meshkit_chaos.faults import CATALOGUE, CONDITION_NAMES, LeverCall, ParameterValue
 from meshkit_chaos.slo import Duration

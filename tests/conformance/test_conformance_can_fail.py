@@ -10,8 +10,8 @@ import pytest
 from test_conformance import on_simulated, simulated, virtually
 
 from meshkit_chaos import conformance as kit
+from meshkit_chaos.environments.kinds.simulated.environment import SimulatedEnvironment
 from meshkit_chaos.environments.protocol import Environment
-from meshkit_chaos.environments.simulated import SimulatedEnvironment
 from meshkit_chaos.faults import CATALOGUE, Kill, LeverCall, MemberState, Pause, Resume, Shape, Start, lever_name
 
 Defect = Callable[[SimulatedEnvironment], None]

@@ -13,8 +13,8 @@ from virtual_runs import described
 
 from meshkit_chaos import conformance as kit
 from meshkit_chaos.clock import SystemClock, ulid
-from meshkit_chaos.environments.conditions import lacking
-from meshkit_chaos.environments.process import ProcessEnvironment
+from meshkit_chaos.environments.kinds.process.conditions import lacking
+from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
 from meshkit_chaos.environments.protocol import Environment
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.faults import CATALOGUE, CONDITION_NAMES, LeverCall

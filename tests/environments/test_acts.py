@@ -12,8 +12,8 @@ from virtual_runs import described, document, read_file, scenario_text
 
 from meshkit_chaos import conformance as kit
 from meshkit_chaos.clock import SystemClock, ulid
+from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
 from meshkit_chaos.environments.permission import allowed, commands_of
-from meshkit_chaos.environments.process import ProcessEnvironment
 from meshkit_chaos.environments.processes import MarkedProcess, words_of
 from meshkit_chaos.environments.protocol import Environment
 from meshkit_chaos.errors import ChaosError
@@ -174,7 +174,7 @@ def test_what_no_keeper_starts_again_is_started_with_its_member(
     deployed: Callable[[str, Work], None], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A revert leaves no half of a member behind."""
-    monkeypatch.setattr("meshkit_chaos.environments.conditions.one_process._KEEPER_WITHIN", Duration.parse("100ms"))
+    monkeypatch.setattr("meshkit_chaos.environments.acts.one_process._KEEPER_WITHIN", Duration.parse("100ms"))
     aim = aimed(arguments="sleep 300")
     fault = CATALOGUE["kill"].given(aim.parameters)
 

@@ -20,7 +20,7 @@ from meshkit_chaos.cli import app
 from meshkit_chaos.cli.reading import load_environment_alone
 from meshkit_chaos.cli.standing_place import attach
 from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.environments.attached import AttachedEnvironment
+from meshkit_chaos.environments.kinds.attached.environment import AttachedEnvironment
 from meshkit_chaos.environments.opening import open_environment
 from meshkit_chaos.environments.registry import environment_folder
 from meshkit_chaos.errors import CannotRun, EnvironmentProblem

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from meshkit_chaos.environments.coming_up import StartSteps, come_up
+from meshkit_chaos.environments.kinds.process.coming_up import StartSteps, come_up
 from meshkit_chaos.environments.state import MemberSpec
 from meshkit_chaos.environments.virtual_time import VirtualTimeLoop, run_virtually
 from meshkit_chaos.errors import EnvironmentProblem

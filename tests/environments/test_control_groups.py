@@ -9,10 +9,10 @@ from pathlib import Path
 import pytest
 from virtual_runs import described
 
-from meshkit_chaos.environments.conditions import Held
-from meshkit_chaos.environments.conditions.groups import GroupTree
-from meshkit_chaos.environments.conditions.memory import MemoryLimits
-from meshkit_chaos.environments.conditions.processor import CpuLimits
+from meshkit_chaos.environments.kinds.process.conditions import Held
+from meshkit_chaos.environments.kinds.process.conditions.groups import GroupTree
+from meshkit_chaos.environments.kinds.process.conditions.memory import MemoryLimits
+from meshkit_chaos.environments.kinds.process.conditions.processor import CpuLimits
 from meshkit_chaos.environments.processes import MarkedProcess
 from meshkit_chaos.environments.state import MemberSpec
 from meshkit_chaos.errors import EnvironmentProblem

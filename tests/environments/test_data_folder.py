@@ -8,13 +8,13 @@ from pathlib import Path
 
 import pytest
 
-from meshkit_chaos.environments.data_folder import make_data, remove_data
+from meshkit_chaos.environments.kinds.process.data_folder import make_data, remove_data
 from meshkit_chaos.errors import CannotRun
 
 KILLED_WHILE_REMOVING = """
 import os, signal, sys
 from pathlib import Path
-from meshkit_chaos.environments.data_folder import make_data, remove_data
+from meshkit_chaos.environments.kinds.process.data_folder import make_data, remove_data
 
 def kill_me_at(number):
     seen = 0

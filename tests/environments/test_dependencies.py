@@ -13,8 +13,8 @@ from virtual_runs import described
 
 from meshkit_chaos.clock import SystemClock, ulid
 from meshkit_chaos.environments import processes
+from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
 from meshkit_chaos.environments.logs import collect_logs
-from meshkit_chaos.environments.process import ProcessEnvironment
 from meshkit_chaos.faults import Kill, Pause, Resume, Start, Stop
 from meshkit_chaos.journal.events import LogCollected
 

@@ -12,7 +12,7 @@ import pytest
 from test_process_members import run  # noqa: F401  # a fixture
 
 from meshkit_chaos.environments.draining import drain
-from meshkit_chaos.environments.process import ProcessEnvironment
+from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import Start, Stop
 from meshkit_chaos.scenario.environment import Drain

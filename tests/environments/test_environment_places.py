@@ -14,9 +14,10 @@ from hypothesis import strategies as st
 from virtual_runs import described
 
 from meshkit_chaos.environments import state as env_state
+from meshkit_chaos.environments.kinds.process.resolving import free_ports, resolve_members
 from meshkit_chaos.environments.logs import collect_logs
 from meshkit_chaos.environments.registry import environment_folder, registered
-from meshkit_chaos.environments.resolving import free_ports, merged_vars, resolve_members
+from meshkit_chaos.environments.resolving import merged_vars
 from meshkit_chaos.environments.state import (
     EnvironmentState,
     MemberSpec,

@@ -8,7 +8,7 @@ import httpx2
 import pytest
 from virtual_runs import ENVIRONMENT, described
 
-from meshkit_chaos.environments.simulated import SimulatedEnvironment
+from meshkit_chaos.environments.kinds.simulated.environment import SimulatedEnvironment
 from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_virtually
 
 Said = tuple[int, dict[str, str], bytes]

@@ -14,7 +14,7 @@ from virtual_runs import described
 
 from meshkit_chaos.clock import SystemClock, ulid
 from meshkit_chaos.environments import processes
-from meshkit_chaos.environments.process import ProcessEnvironment
+from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import Kill, LeverCall, Pause, Start
 

@@ -15,7 +15,7 @@ import pytest
 
 from meshkit_chaos.cli.reading import load_environment_alone
 from meshkit_chaos.cli.standing_place import attach
-from meshkit_chaos.environments.attached import AttachedEnvironment
+from meshkit_chaos.environments.kinds.attached.environment import AttachedEnvironment
 from meshkit_chaos.environments.registry import environment_folder
 from meshkit_chaos.faults import Kill, LeverCall, MemberState, Pause, Resume, Start, Stop
 from meshkit_chaos.slo import Duration

@@ -17,10 +17,10 @@ from virtual_runs import described
 
 from meshkit_chaos.clock import SystemClock, ulid
 from meshkit_chaos.environments import processes
-from meshkit_chaos.environments.conditions import lacking
-from meshkit_chaos.environments.own_disk import lacking_for_disks
-from meshkit_chaos.environments.process import ProcessEnvironment
-from meshkit_chaos.environments.users import lacking_to_switch, other_account
+from meshkit_chaos.environments.kinds.process.conditions import lacking
+from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
+from meshkit_chaos.environments.kinds.process.own_disk import lacking_for_disks
+from meshkit_chaos.environments.kinds.process.users import lacking_to_switch, other_account
 from meshkit_chaos.errors import CannotRun, EnvironmentProblem
 from meshkit_chaos.faults import Impose, Kill, MovedClock, Pause, Resume, Start, Stop
 from meshkit_chaos.slo import Duration

@@ -15,8 +15,8 @@ import pytest
 from virtual_runs import described
 
 from meshkit_chaos.clock import SystemClock, ulid
-from meshkit_chaos.environments.conditions import lacking
-from meshkit_chaos.environments.process import ProcessEnvironment
+from meshkit_chaos.environments.kinds.process.conditions import lacking
+from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
 from meshkit_chaos.faults import CATALOGUE, Aim, Impose, Kill, LeverCall, Lift, MovedClock, Start
 from meshkit_chaos.run.undoing import differences
 from meshkit_chaos.slo import Duration

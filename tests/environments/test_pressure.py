@@ -17,10 +17,10 @@ from hypothesis import strategies as st
 from virtual_runs import described
 
 from meshkit_chaos.clock import SystemClock, ulid
-from meshkit_chaos.environments.conditions import lacking
-from meshkit_chaos.environments.conditions.descriptors import limit_for, room_below
-from meshkit_chaos.environments.conditions.full_disk import take_all_but
-from meshkit_chaos.environments.process import ProcessEnvironment
+from meshkit_chaos.environments.kinds.process.conditions import lacking
+from meshkit_chaos.environments.kinds.process.conditions.descriptors import limit_for, room_below
+from meshkit_chaos.environments.kinds.process.conditions.full_disk import take_all_but
+from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
 from meshkit_chaos.environments.processes import find_marked
 from meshkit_chaos.faults import CATALOGUE, Aim, ConditionName, Kill, ParameterValue, Start
 from meshkit_chaos.slo import Duration

@@ -18,8 +18,8 @@ from virtual_runs import described
 
 from meshkit_chaos.clock import SystemClock, ulid
 from meshkit_chaos.environments import processes
-from meshkit_chaos.environments.process import ProcessEnvironment
-from meshkit_chaos.environments.resolving import find_binary
+from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
+from meshkit_chaos.environments.kinds.process.resolving import find_binary
 from meshkit_chaos.errors import CannotRun, EnvironmentProblem
 from meshkit_chaos.faults import Kill, Pause, Resume, Start, Stop
 

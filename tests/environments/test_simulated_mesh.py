@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from msgspec import structs
 from virtual_runs import ENVIRONMENT, described
 
-from meshkit_chaos.environments.simulated import SimulatedEnvironment
+from meshkit_chaos.environments.kinds.simulated.environment import SimulatedEnvironment
 from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_virtually
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import Kill, LeverCall, LinkPolicy, PacketCounts, Pause, Resume, Shape, Start, Unshape

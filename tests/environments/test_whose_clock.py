@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 
 from meshkit_chaos.cli.app import run
-from meshkit_chaos.environments.clocks.deaf import deaf
-from meshkit_chaos.environments.conditions import lacking
-from meshkit_chaos.environments.resolving import find_binary, lab_folder
+from meshkit_chaos.environments.kinds.process.clocks.deaf import deaf
+from meshkit_chaos.environments.kinds.process.conditions import lacking
+from meshkit_chaos.environments.kinds.process.resolving import find_binary, lab_folder
 
 ENVIRONMENT = """\
 version: 1

@@ -8,7 +8,7 @@ import pytest
 from lab_runs import Corner, as_json
 from lease_mesh import write_lease_mesh_by_the_clock
 
-from meshkit_chaos.environments.conditions import lacking
+from meshkit_chaos.environments.kinds.process.conditions import lacking
 
 pytestmark = [
     pytest.mark.slow,

@@ -12,7 +12,7 @@ import pytest
 from test_lab_network import possible  # noqa: F401  # the fixture
 
 from meshkit_chaos.clock import SystemClock, ulid
-from meshkit_chaos.environments.process import ProcessEnvironment
+from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
 from meshkit_chaos.faults import CATALOGUE, Aim
 from meshkit_chaos.run.undoing import differences, undo
 from meshkit_chaos.scenario.load import load_environment

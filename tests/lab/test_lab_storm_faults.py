@@ -19,7 +19,7 @@ from leftovers import LEFT, Machine
 from storm import DISK_SIZE, Aftermath, Blow, Ground, Storm
 from test_lab_network import possible  # noqa: F401  # a fixture
 
-from meshkit_chaos.environments.conditions import lacking
+from meshkit_chaos.environments.kinds.process.conditions import lacking
 from meshkit_chaos.faults import CATALOGUE, CONDITION_NAMES
 
 _SEEDS = "MESHKIT_CHAOS_STORM_FAULTS"

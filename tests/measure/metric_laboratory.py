@@ -14,13 +14,12 @@ from metric_servers import HOW_TO_INSTALL, is_installed, scraping, until_ready
 from meshkit_chaos.cli.run_targets import environment_class, sampler_for
 from meshkit_chaos.cli.sources import annotator_for
 from meshkit_chaos.clock import Clock, ulid
-from meshkit_chaos.environments.capabilities import capabilities_of
-from meshkit_chaos.environments.process import ProcessEnvironment
+from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
+from meshkit_chaos.environments.kinds.process.resolving import lab_folder
 from meshkit_chaos.environments.registry import environment_folder
-from meshkit_chaos.environments.resolving import lab_folder
 from meshkit_chaos.journal.reading import read_record
 from meshkit_chaos.journal.record import Record
-from meshkit_chaos.plan import Plan, make_plan
+from meshkit_chaos.plan import Plan, capabilities_of, make_plan
 from meshkit_chaos.run.runner import Order, run_once
 from meshkit_chaos.scenario.environment import EnvironmentDescription
 from meshkit_chaos.scenario.load import load_environment, load_scenarios
@@ -88,7 +87,7 @@ async def run_in(
     order = Order(
         run=ulid(clock), plan=plan, folder=folder, environment=environment, deployed=False, environment_id=LAB,
         environment_folder=str(environment_folder(LAB)), environment_class=environment_class(description), subject={},
-        repeat=1, make_sampler=lambda: sampler_for(plan, environment, clock, annotator), collect_logs=list,
+        repeat=1, make_sampler=lambda: sampler_for(plan, environment, clock, annotator),
         readers=(annotator.read,) if annotator else (),
     )  # fmt: skip
     async with beside(plan) if beside else nullcontext():

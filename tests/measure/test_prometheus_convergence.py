@@ -18,7 +18,7 @@ from metric_servers import free_port
 from msgspec import structs
 
 from meshkit_chaos.clock import Clock, SystemClock
-from meshkit_chaos.environments.process import ProcessEnvironment
+from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.record import Record
 from meshkit_chaos.journal.samples import Samples

@@ -11,7 +11,7 @@ import pytest
 
 from meshkit_chaos.cli.built import as_built
 from meshkit_chaos.clock import SystemClock, ulid
-from meshkit_chaos.environments.process import ProcessEnvironment
+from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
 from meshkit_chaos.errors import CannotRun, EnvironmentProblem
 from meshkit_chaos.faults import Kill, Start
 from meshkit_chaos.journal.events import DeployDone, MemberUp

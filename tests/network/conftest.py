@@ -11,8 +11,8 @@ from typing import TypeVar
 import pytest
 from traces import Traces
 
+from meshkit_chaos.environments.kinds.process.spawning import marks
 from meshkit_chaos.environments.processes import kill_all
-from meshkit_chaos.environments.spawning import marks
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.faults import SWITCH
 from meshkit_chaos.network.addresses import addresses

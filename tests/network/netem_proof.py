@@ -15,8 +15,8 @@ from typing import Any
 import pytest
 from test_lab import counts, sent, shape
 
+from meshkit_chaos.environments.kinds.process.spawning import marks
 from meshkit_chaos.environments.processes import kill_all
-from meshkit_chaos.environments.spawning import marks
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import SWITCH, Unshape
 from meshkit_chaos.network.addresses import addresses

@@ -18,11 +18,11 @@ from virtual_runs import described
 
 from meshkit_chaos.clock import SystemClock, ulid
 from meshkit_chaos.environments import permission, processes
-from meshkit_chaos.environments.capabilities import capabilities_of
-from meshkit_chaos.environments.process import ProcessEnvironment
-from meshkit_chaos.environments.users import lacking_to_switch
+from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
+from meshkit_chaos.environments.kinds.process.users import lacking_to_switch
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import SWITCH, Kill, LinkPolicy, MemberState, Shape, Start, Unshape
+from meshkit_chaos.plan import capabilities_of
 from meshkit_chaos.slo import CommandCheck, Duration, HttpCheck, TcpCheck
 
 pytestmark = pytest.mark.lab

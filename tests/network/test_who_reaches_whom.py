@@ -13,7 +13,7 @@ from virtual_runs import described
 
 from meshkit_chaos.clock import SystemClock, ulid
 from meshkit_chaos.environments import permission
-from meshkit_chaos.environments.process import ProcessEnvironment
+from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
 from meshkit_chaos.faults import CATALOGUE, Aim, Fault, ParameterValue
 from meshkit_chaos.slo import CommandCheck, Duration, HttpCheck, TcpCheck
 

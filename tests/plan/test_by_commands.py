@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from meshkit_chaos.scenario.environment import BY_COMMANDS
-from meshkit_chaos.scenario.grammar_environment import LeversText
+from meshkit_chaos.scenario.kinds.attached.grammar import LeversText
+from meshkit_chaos.scenario.kinds.attached.kind import BY_COMMANDS
 
 
 def test_a_hint_names_levers_that_can_be_written() -> None:

@@ -10,7 +10,6 @@ from hypothesis import given
 from hypothesis import strategies as st
 from virtual_runs import ENVIRONMENT, INDICATORS, SECOND, described, document, plan_for, plan_of, read_file, scenario_text
 
-from meshkit_chaos.environments.capabilities import capabilities_of
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.plan import (
     Capabilities,
@@ -19,6 +18,7 @@ from meshkit_chaos.plan import (
     Plan,
     RevertNode,
     blast_limit,
+    capabilities_of,
     compile_steps,
     draw,
     make_plan,

@@ -15,7 +15,7 @@ from msgspec import structs
 from virtual_runs import RUN, Ran, Staged, plan_of
 
 from meshkit_chaos.cli.run_targets import sampler_for
-from meshkit_chaos.environments.simulated import SimulatedEnvironment
+from meshkit_chaos.environments.kinds.simulated.environment import SimulatedEnvironment
 from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_virtually
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import Kill, LeverCall, LeverName, MemberState, Start, lever_name
@@ -146,6 +146,5 @@ def order(plan: Plan, mesh: MoodyMesh, clock: VirtualClock, folder: Path) -> Ord
         subject={},
         repeat=1,
         make_sampler=lambda: sampler_for(within_reach, mesh, clock),
-        collect_logs=list,
         watched=False,
     )

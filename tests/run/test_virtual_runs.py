@@ -13,7 +13,7 @@ import pytest
 from virtual_runs import ENVIRONMENT, RUN, Ran, Staged, described, document, plan_of, run_virtual, scenario_text
 
 from meshkit_chaos.cli.run_targets import sampler_for
-from meshkit_chaos.environments.simulated import SimulatedEnvironment
+from meshkit_chaos.environments.kinds.simulated.environment import SimulatedEnvironment
 from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_virtually
 from meshkit_chaos.errors import JournalUnwritable
 from meshkit_chaos.faults import MemberState
@@ -110,7 +110,6 @@ def test_nothing_can_be_announced_behind_the_end(tmp_path: Path) -> None:
         clock,
         deploys=True,
         make_sampler=lambda: sampler_for(plan, mesh, clock),
-        collect_logs=list,
     )
     assert run_virtually(loop, engine.run()) == "completed"
     late = ev.FaultIntended(node="late", fault="kill", members=(), calls=(), undo=(), deadline=0)
@@ -205,9 +204,7 @@ def test_a_fault_holds_its_members_from_its_intent_on(tmp_path: Path) -> None:
 
     with Journal.create(tmp_path / "run", clock) as journal:
         journal.follow(look)
-        engine = Engine(
-            plan, mesh, journal, clock, deploys=True, make_sampler=lambda: sampler_for(plan, mesh, clock), collect_logs=list
-        )
+        engine = Engine(plan, mesh, journal, clock, deploys=True, make_sampler=lambda: sampler_for(plan, mesh, clock))
         assert run_virtually(loop, engine.run()) == "completed"
     assert [len(members) for members in held] == [1]
 

@@ -8,7 +8,7 @@ from virtual_runs import described
 
 from meshkit_chaos.cli.run_targets import MACHINE, machine_of
 from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.environments.simulated import SimulatedEnvironment
+from meshkit_chaos.environments.kinds.simulated.environment import SimulatedEnvironment
 
 
 @pytest.mark.parametrize(

@@ -19,8 +19,7 @@ from meshkit_chaos.campaign.campaign import Campaign, RunOf, run_campaign
 from meshkit_chaos.cli.run import conclude
 from meshkit_chaos.cli.run_targets import sampler_for
 from meshkit_chaos.clock import Clock, ManualClock
-from meshkit_chaos.environments.capabilities import capabilities_of
-from meshkit_chaos.environments.simulated import Misbehaviour, SimulatedEnvironment
+from meshkit_chaos.environments.kinds.simulated.environment import Misbehaviour, SimulatedEnvironment
 from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_virtually
 from meshkit_chaos.faults import LeverName
 from meshkit_chaos.journal import events as ev
@@ -29,7 +28,7 @@ from meshkit_chaos.journal.record import Record
 from meshkit_chaos.judge.judge import judge
 from meshkit_chaos.judge.verdict import Verdict
 from meshkit_chaos.measure.machine import MachineSource
-from meshkit_chaos.plan import Plan, make_plan
+from meshkit_chaos.plan import Plan, capabilities_of, make_plan
 from meshkit_chaos.run.runner import Order, run_once
 from meshkit_chaos.scenario.environment import EnvironmentDescription
 from meshkit_chaos.scenario.load import load_environment, load_scenarios
@@ -166,7 +165,6 @@ class Staged:
             subject=run.subject,
             repeat=run.repeat,
             make_sampler=lambda: sampler_for(plan, self.mesh, clock, machine=self.machine(clock) if self.machine else None),
-            collect_logs=list,
             readers=(lambda entry: self.interfere(self, entry),),
             watched=False,
         )

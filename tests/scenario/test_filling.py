@@ -14,14 +14,15 @@ import meshkit_chaos
 from meshkit_chaos.gate import grammar as gate_grammar
 from meshkit_chaos.gate.grammar import NightlyText
 from meshkit_chaos.gate.policy import Nightly
-from meshkit_chaos.scenario import grammar_environment, grammar_world
+from meshkit_chaos.scenario import grammar_world
 from meshkit_chaos.scenario.filling import Fills, as_written, filled, usual
 from meshkit_chaos.scenario.grammar import TargetText
 from meshkit_chaos.scenario.grammar_values import Strict
+from meshkit_chaos.scenario.kinds.table import KINDS, document_of
 from meshkit_chaos.scenario.model import Target
 from meshkit_chaos.slo import Duration, Ratio
 
-GRAMMARS = (gate_grammar, grammar_environment, grammar_world)  # they import all others
+GRAMMARS = (gate_grammar, grammar_world, *map(document_of, KINDS))  # they import all others
 
 
 def below(model: type[BaseModel]) -> Iterator[type[BaseModel]]:

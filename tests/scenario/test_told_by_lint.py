@@ -8,10 +8,9 @@ import re
 import pytest
 
 from meshkit_chaos.environments import refusing as of_runs
-from meshkit_chaos.environments.capabilities import capabilities_by_kind
 from meshkit_chaos.environments.refusing import refusals_there
 from meshkit_chaos.errors import CannotRun
-from meshkit_chaos.plan import make_plan
+from meshkit_chaos.plan import capabilities_of, make_plan
 from meshkit_chaos.plan import refusing as of_plans
 from meshkit_chaos.scenario.environment import EnvironmentDescription
 from meshkit_chaos.scenario.load import load_environment, load_scenarios
@@ -123,7 +122,7 @@ def test_what_lint_admits_can_be_planned(environment: str, indicator: str) -> No
     told = load_scenarios(text, path="x.yaml", environment=described, refuse=refusals_there)
     assert told.problems == ()
     assert told.value is not None
-    make_plan(told.value.scenarios[0], described, capabilities_by_kind(described), seed=1)
+    make_plan(told.value.scenarios[0], described, capabilities_of(described), seed=1)
 
 
 @pytest.mark.parametrize(
@@ -151,7 +150,7 @@ def test_a_scenario_that_cannot_run_here_holds_up_no_other() -> None:
     loaded = load_scenarios(text, path="x.yaml", environment=environment)
     assert loaded.value is not None
     with pytest.raises(CannotRun, match="network: isolated"):
-        make_plan(loaded.value.scenarios[0], environment, capabilities_by_kind(environment), seed=1)
+        make_plan(loaded.value.scenarios[0], environment, capabilities_of(environment), seed=1)
 
 
 N1, N2 = "names: [n-1]", "names: [n-1, n-2]"

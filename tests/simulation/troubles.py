@@ -16,7 +16,7 @@ from typing import Any, NoReturn
 import httpx2
 from worlds import BadLever, BadLook, World
 
-from meshkit_chaos.environments.simulated import SimulatedEnvironment
+from meshkit_chaos.environments.kinds.simulated.environment import SimulatedEnvironment
 from meshkit_chaos.environments.virtual_time import VirtualClock
 from meshkit_chaos.errors import EnvironmentProblem, JournalUnwritable
 from meshkit_chaos.faults import Kill, LeverCall, MemberState, Resume, Start, Unshape, lever_name

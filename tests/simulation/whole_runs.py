@@ -15,14 +15,13 @@ from troubles import Killed, TroubledMesh, Truth, WatchedJournal
 from worlds import World
 
 from meshkit_chaos.cli.run_targets import sampler_for
-from meshkit_chaos.environments.capabilities import capabilities_of
 from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop
 from meshkit_chaos.errors import JournalUnwritable
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.reading import read_record
 from meshkit_chaos.journal.record import Record
 from meshkit_chaos.judge import Verdict, judge
-from meshkit_chaos.plan import Plan, make_plan
+from meshkit_chaos.plan import Plan, capabilities_of, make_plan
 from meshkit_chaos.run.engine import Engine
 from meshkit_chaos.run.runner import Order, _started
 from meshkit_chaos.run.watchdog_main import earliest_deadline
@@ -159,7 +158,6 @@ class _Stage:
             subject={"version": "1"},
             repeat=1,
             make_sampler=lambda: sampler_for(self.plan, self.mesh, self.clock),
-            collect_logs=list,
             watched=False,
         )
 

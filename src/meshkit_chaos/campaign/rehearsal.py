@@ -15,8 +15,8 @@ from typing import Final
 from msgspec import structs
 
 from meshkit_chaos.campaign.sweeping import Struck, Sweep, moments_over, over_the_cycle
+from meshkit_chaos.environments.kinds.simulated.staged import StagedEnvironment, lease_in_force, staged_description
 from meshkit_chaos.environments.protocol import asked_from
-from meshkit_chaos.environments.staged import StagedEnvironment, lease_in_force, staged_description
 from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_virtually
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.journal.reading import read_record
@@ -173,7 +173,6 @@ def _order(plan: Plan, environment: StagedEnvironment, clock: VirtualClock, fold
             clock=clock,
             client=environment.client(),
         ),
-        collect_logs=list,
         readers=(environment.told,),
         watched=False,
     )

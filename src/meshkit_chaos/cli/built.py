@@ -9,6 +9,7 @@ import click
 from msgspec import structs
 
 from meshkit_chaos.errors import CannotRun, UsageError
+from meshkit_chaos.scenario.kinds.table import is_deployed, is_virtual
 
 if TYPE_CHECKING:
     from meshkit_chaos.scenario.environment import EnvironmentDescription
@@ -18,6 +19,11 @@ BUILT = click.option(
     type=click.Path(path_type=Path),
     help="A result of `native build`: only the binaries listed there, with their digests, are run.",
 )
+
+
+def refuse_undeployed(described: EnvironmentDescription, built: Path | None) -> None:
+    if built is not None and (is_virtual(described) or not is_deployed(described)):
+        raise UsageError(f"--built is about binaries that are deployed, and kind: {described.kind} deploys none")
 
 
 def as_built(described: EnvironmentDescription, built: Path | None) -> EnvironmentDescription:

@@ -22,12 +22,13 @@ from meshkit_chaos.cli.outcome import show, write_documents
 from meshkit_chaos.cli.reading import SCENARIOS, load_both
 from meshkit_chaos.cli.run import RunTeller, carry_out, console, fresh_folder
 from meshkit_chaos.cli.run_targets import MACHINE, DeployedPlace, RunTarget, SimulatedPlace, environment_class
-from meshkit_chaos.environments.resolving import lab_folder
+from meshkit_chaos.environments.kinds.process.resolving import lab_folder
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.journal.durable import make_folders
 from meshkit_chaos.report.live import LiveView
 from meshkit_chaos.run.signals import minded
 from meshkit_chaos.scenario.environment import EnvironmentDescription, SimulatedMesh
+from meshkit_chaos.scenario.kinds.table import is_virtual
 from meshkit_chaos.slo.codec import decode
 
 UNEXPECTED: Final = 1
@@ -79,7 +80,7 @@ def demo_command(
                     environment_class=environment_class(place.description),
                     capabilities=place.capabilities,
                     seed=1,
-                    subject={"demo": "etcd 3.5.1" if place.description.kind == "process" else "simulated mesh"},
+                    subject={"demo": "simulated mesh" if is_virtual(place.description) else "etcd 3.5.1"},
                     selection=(),
                     file=str(file),
                     file_digest=scenarios.digest,

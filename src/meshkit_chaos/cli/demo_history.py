@@ -26,7 +26,7 @@ from meshkit_chaos.cli.reading import SCENARIOS, load_both
 from meshkit_chaos.cli.rehearse import short_lived_folder
 from meshkit_chaos.cli.run_targets import environment_class, sampler_for
 from meshkit_chaos.clock import ManualClock, SystemClock
-from meshkit_chaos.environments.staged import StagedEnvironment, staged_description
+from meshkit_chaos.environments.kinds.simulated.staged import StagedEnvironment, staged_description
 from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_virtually
 from meshkit_chaos.judge.phrases import counted
 from meshkit_chaos.judge.verdict import Verdict
@@ -153,7 +153,6 @@ def _execute(plan: Plan, run: RunOf, night: Night, wall: ManualClock) -> None:
         subject=run.subject,
         repeat=run.repeat,
         make_sampler=lambda: sampler_for(plan, mesh, clock),
-        collect_logs=list,
         readers=(mesh.told,),
         watched=False,
     )

@@ -13,16 +13,17 @@ from typing import Final
 import click
 
 from meshkit_chaos.cli.options import FORMAT, json_text
-from meshkit_chaos.environments.attached import missing_programs
-from meshkit_chaos.environments.conditions import lacking
+from meshkit_chaos.environments.kinds.driver import driver_of
+from meshkit_chaos.environments.kinds.process.conditions import lacking
+from meshkit_chaos.environments.kinds.process.resolving import lab_folder
 from meshkit_chaos.environments.registry import registered, state_root
-from meshkit_chaos.environments.resolving import lab_folder
 from meshkit_chaos.environments.secrets import Secrets
 from meshkit_chaos.environments.state import is_held, open_run, owned_state, quarantined
 from meshkit_chaos.errors import CannotRun, ChaosError
 from meshkit_chaos.faults import CATALOGUE, CONDITION_NAMES
 from meshkit_chaos.measure.carrying import carries
 from meshkit_chaos.scenario.environment import Network
+from meshkit_chaos.scenario.kinds.table import is_deployed
 
 Finding = tuple[str, bool, str]
 _NOT_HERE: Final = "not possible here"
@@ -95,7 +96,7 @@ def _network() -> Iterator[Finding]:
 
 def _users() -> Iterator[Finding]:
     """Only environments with `user:` need it."""
-    from meshkit_chaos.environments.users import lacking_to_switch  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.environments.kinds.process.users import lacking_to_switch  # noqa: PLC0415  # start-up time
 
     lack = lacking_to_switch()
     yield "members as other users", True, f"they all run as yours: {lack}" if lack else "`user: postgres` starts them so"
@@ -131,9 +132,9 @@ def _attached(name: str) -> Iterator[Finding]:
     """Whether a mesh that is attached could be handled, and faults on it undone, from here and now."""
     try:
         state = owned_state(state_root() / name)
-        if state is None or state.description.kind != "attached":
+        if state is None or is_deployed(state.description):
             return
-        missing = missing_programs(state)
+        missing = driver_of(state.description).missing_programs(state)
         Secrets.of(state.description).refuse_missing()
     except ChaosError as error:
         yield f"environment {name}", False, f"{error.message} ({error.hint})" if error.hint else error.message

@@ -281,45 +281,31 @@ def plan_command(
     Ends with 2 if something cannot run.
     """
     from meshkit_chaos.campaign.selection import select  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.environments.capabilities import capabilities_by_kind  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.environments.conditions import lacking_for  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.plan import make_plan  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.environments.kinds.driver import driver_of  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.plan import capabilities_of, make_plan  # noqa: PLC0415  # start-up time
 
     scenarios, described = load_for_plan(file, environment)
     chosen = select(scenarios.scenarios, patterns=selection, tags=tags)
     plans, refusals = [], []
     for scenario in chosen:
         try:
-            plans.append(make_plan(scenario, described, capabilities_by_kind(described), seed=seed or 0))
+            plans.append(make_plan(scenario, described, capabilities_of(described), seed=seed or 0))
         except CannotRun as error:
             refusals.append(error.message)
-    if plans and (lacking := _lacks_netem(described)):
-        refusals.append(lacking)
-    refusals += dict.fromkeys(reason for plan in plans for reason in lacking_for(plan))
+    driver = driver_of(described)
+    refusals += driver.obstacles(described) if plans else ()
+    refusals += dict.fromkeys(reason for plan in plans for reason in driver.lacking(plan))
     if form == "json":
         click.echo(json_text({"plans": [builtins(plan) for plan in plans], "cannot_run": refusals}))
     else:
         click.echo("\n\n".join(timeline(plan) for plan in plans))
-        if plans and described.kind == "process":
+        if plans and driver.local:
             click.echo(f"\n{_carried(len(plans[0].capabilities.members))}")
         for refusal in refusals:
             click.echo(f"cannot run: {refusal}", file=sys.stdout)
     if not chosen:
         say("nothing was selected")
     return CANNOT_RUN if refusals or not chosen else 0
-
-
-def _lacks_netem(described: EnvironmentDescription) -> str:
-    """Why links cannot be shaped as the document chose: it is the one backend that many kernels do not have."""
-    if described.network is None or described.network.backend != "netem":
-        return ""
-    from meshkit_chaos.network.needs import refuse_where_impossible  # noqa: PLC0415  # start-up time
-
-    try:
-        refuse_where_impossible(described.network)
-    except CannotRun as error:
-        return f"the network of {described.name} is not possible on this machine: {error.message}"
-    return ""
 
 
 def _carried(members: int) -> str:

@@ -11,7 +11,7 @@ from typing import Final
 import click
 
 from meshkit_chaos.cli.app import say
-from meshkit_chaos.cli.built import BUILT, as_built
+from meshkit_chaos.cli.built import BUILT, as_built, refuse_undeployed
 from meshkit_chaos.cli.env_status import address_lines, addresses_of, status_of
 from meshkit_chaos.cli.groups import CommandGroup
 from meshkit_chaos.cli.options import ALLOW, FORMAT, VARS, json_text, pairs
@@ -19,14 +19,15 @@ from meshkit_chaos.cli.reading import load_environment_alone
 from meshkit_chaos.cli.run_targets import permitted
 from meshkit_chaos.cli.standing_place import attach
 from meshkit_chaos.clock import SystemClock, ulid
-from meshkit_chaos.environments.opening import StandingEnvironment, open_environment
+from meshkit_chaos.environments.kinds.driver import EnvironmentRequest, StandingEnvironment, driver_of
+from meshkit_chaos.environments.opening import open_environment
 from meshkit_chaos.environments.permission import commands_of
-from meshkit_chaos.environments.process import ProcessEnvironment
 from meshkit_chaos.environments.registry import environment_folder, registered
 from meshkit_chaos.environments.secrets import Secrets
 from meshkit_chaos.environments.state import EnvironmentState, leased, open_run, quarantined
 from meshkit_chaos.errors import CannotRun, ChaosError, EnvironmentDirty, UsageError
 from meshkit_chaos.run.recovery import close_books
+from meshkit_chaos.scenario.kinds.table import is_deployed, is_virtual
 from meshkit_chaos.slo import Duration
 
 _INTERRUPTS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
@@ -47,14 +48,13 @@ def env_command() -> None:
 def up_command(file: Path, name: str | None, given: tuple[str, ...], built: Path | None, allow: bool, form: str) -> int:
     """Deploy the environment of FILE and leave it up. One of kind attached is only registered: it already runs."""
     described = load_environment_alone(file)
-    if built is not None and described.kind != "process":
-        raise UsageError(f"--built is about binaries that are deployed, and kind: {described.kind} deploys none")
-    if described.kind == "attached":
+    refuse_undeployed(described, built)
+    if not is_deployed(described):
         state = attach(
             described, pairs(given, option="--var"), environment_id=name or described.name, allow=allow, wait=Duration(0)
         )
         return _show_attached(state, form)
-    if described.kind != "process":
+    if is_virtual(described):
         raise UsageError(f"an environment of kind {described.kind} exists only during a run", hint="use kind: process")
     described = as_built(described, built)
     environment_id = name or described.name
@@ -62,14 +62,15 @@ def up_command(file: Path, name: str | None, given: tuple[str, ...], built: Path
     with leased(folder, holder="`env up`"):
         _refuse_running(folder, environment_id)
         Secrets.of(described).refuse_missing()
-        environment = ProcessEnvironment.planned(
-            folder,
-            described,
-            environment_id=environment_id,
+        request = EnvironmentRequest(
+            description=described,
+            folder=folder,
+            id=environment_id,
             marker=ulid(SystemClock()),
             given=pairs(given, option="--var"),
             may_run=permitted(commands_of(described), allow=allow),
         )
+        environment = driver_of(described).planned(request)
         try:
             members = asyncio.run(_deploy(environment))
         except (ChaosError, OSError):
@@ -81,7 +82,7 @@ def up_command(file: Path, name: str | None, given: tuple[str, ...], built: Path
     if form == "json":
         click.echo(json_text({"id": environment_id, "members": members, "addresses": addresses}))
     else:
-        up = f"{environment_id} is up: {', '.join(f'{name} (pid {pid})' for name, pid in members.items())}"
+        up = f"{environment_id} is up: {', '.join(f'{name} (pid {pid})' if pid else name for name, pid in members.items())}"
         click.echo("\n".join([up, *address_lines(addresses)]))
     return 0
 
@@ -106,7 +107,7 @@ def _show_attached(state: EnvironmentState, form: str) -> int:
     return 0
 
 
-async def _deploy(environment: ProcessEnvironment) -> dict[str, int]:
+async def _deploy(environment: StandingEnvironment) -> dict[str, int]:
     """All or nothing: what was started is ended again if one member does not get ready, or somebody interrupts."""
     loop, me = asyncio.get_running_loop(), asyncio.current_task()
     assert me is not None
@@ -146,7 +147,7 @@ def down_command(environment_id: str) -> int:
 
 def _end(loaded: StandingEnvironment, folder: Path, environment_id: str) -> bool:
     """End it and forget it; whether it was an attached one."""
-    attached = loaded.state.description.kind == "attached"
+    attached = not is_deployed(loaded.state.description)
     if attached and (quarantined(folder) is not None or open_run(folder) is not None):
         raise EnvironmentDirty(
             f"environment {environment_id} may still be under a fault: what would undo it must not be forgotten",

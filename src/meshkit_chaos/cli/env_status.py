@@ -8,7 +8,8 @@ from __future__ import annotations
 import asyncio
 from dataclasses import dataclass, field
 
-from meshkit_chaos.environments.opening import StandingEnvironment, open_environment
+from meshkit_chaos.environments.kinds.driver import StandingEnvironment
+from meshkit_chaos.environments.opening import open_environment
 from meshkit_chaos.environments.registry import environment_folder
 from meshkit_chaos.environments.state import EnvironmentState, is_held, open_run, quarantined
 from meshkit_chaos.errors import CannotRun, EnvironmentDirty, EnvironmentProblem

@@ -13,7 +13,7 @@ import click
 from meshkit_chaos.cli.app import say
 from meshkit_chaos.cli.options import FORMAT, json_text
 from meshkit_chaos.cli.packs import Pack, pack_named, packs
-from meshkit_chaos.environments.resolving import lab_folder
+from meshkit_chaos.environments.kinds.process.resolving import lab_folder
 from meshkit_chaos.errors import UsageError
 
 _README: Final = "README.md"

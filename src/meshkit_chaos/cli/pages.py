@@ -59,6 +59,7 @@ def target_pages(environment: str) -> Exported:
 
 
 def _targets(environment: str) -> dict[str, str]:
+    from meshkit_chaos.environments.kinds.driver import driver_of  # noqa: PLC0415  # only for this
     from meshkit_chaos.environments.registry import environment_folder, registered  # noqa: PLC0415  # only for this
     from meshkit_chaos.environments.state import load_state  # noqa: PLC0415  # as above
 
@@ -66,16 +67,16 @@ def _targets(environment: str) -> dict[str, str]:
         state = load_state(environment_folder(environment))
         return {spec.name: spec.metrics for spec in state.members if spec.metrics} if state is not None else {}
     described = load_environment_alone(Path(environment))
-    if described.kind != "attached":
+    pages = driver_of(described).pages(described)
+    if pages is None:
         hint = f"bring it up and give its id: meshkit-chaos env up {environment}"
         raise UsageError(f"{environment} describes members of kind {described.kind}, which nobody has started", hint=hint)
-    from meshkit_chaos.environments.resolving import resolve_attached  # noqa: PLC0415  # as above
-
-    return {spec.name: spec.metrics for spec in resolve_attached(described, given={}) if spec.metrics}
+    return pages
 
 
 def _own_network(environment: str) -> Path | None:
     """The state folder of a standing environment whose members' addresses mean nothing to this machine."""
+    from meshkit_chaos.environments.kinds.driver import driver_of  # noqa: PLC0415  # only for this
     from meshkit_chaos.environments.registry import environment_folder, registered  # noqa: PLC0415  # only for this
     from meshkit_chaos.environments.state import load_state  # noqa: PLC0415  # as above
 
@@ -83,7 +84,7 @@ def _own_network(environment: str) -> Path | None:
         return None
     folder = environment_folder(environment)
     state = load_state(folder)
-    return folder if state is not None and state.description.network is not None else None
+    return folder if state is not None and driver_of(state.description).needs_own_client(state.description) else None
 
 
 def fetched_page(url: str, *, inside: Path | None = None) -> Exported:

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.cli.pipeline_secrets import files_of
+from meshkit_chaos.environments.kinds.driver import driver_of
 from meshkit_chaos.environments.packages import package_of
 from meshkit_chaos.environments.permission import commands_in, commands_of
 from meshkit_chaos.pipelines.settings import PipelineSettings
@@ -51,9 +52,7 @@ def _of_the_machine(found: EnvironmentDescription, settings: PipelineSettings) -
             yield f"{comes} with the extra `{extra}`, which --install does not name: write meshkit-chaos[{extra}] there"
     if settings.runs_on:
         return
-    if found.kind == "attached":
-        at = found.members[0].host
-        yield f"a hosted machine must reach the mesh at {at}; where it cannot, name a runner of yours with --runs-on"
+    yield from driver_of(found).runner_needs(found)
     if found.network is not None and not any("userns" in line for line in settings.install):
         yield f"a hosted machine lets nobody make a network until --install also says '{_NAMESPACES}'"
     if found.clock and not any("faketime" in line for line in settings.install):

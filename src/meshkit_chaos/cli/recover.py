@@ -39,6 +39,7 @@ from meshkit_chaos.run.recordless import accept, look_without_record
 from meshkit_chaos.run.recovery import Undoer, Undone, holds, read_facts, settled, undo_run
 from meshkit_chaos.run.undoing import ANOTHER_BUILD
 from meshkit_chaos.scenario.environment import EnvironmentDescription
+from meshkit_chaos.scenario.kinds.table import is_deployed, kind_of
 from meshkit_chaos.slo import Duration
 
 _AT_WORK: Final = "it is still running, or its watchdog is undoing it now"
@@ -104,7 +105,7 @@ def recover_command(
     described = load_environment_alone(document) if document is not None else None
     if target is None and described is not None:
         targets = _described(described)
-        if described.kind != "attached":
+        if is_deployed(described):
             described = None  # how its members are started is known where it was deployed
     else:
         targets = _targets(target)
@@ -230,7 +231,7 @@ def _register_from_record(run: Path, means: Means) -> None:
     if (folder / STATE).exists():
         return
     described = started.plan.environment
-    if described.kind != "attached":
+    if is_deployed(described):
         hit = ", ".join(sorted({name for window in fault_windows(record) for name in window.members}))
         left = _pids(record.last(ev.FingerprintTaken))
         raise EnvironmentDirty(
@@ -280,7 +281,7 @@ def _targets(target: str | None) -> list[tuple[Path, Path | None]]:
 def _described(environment: EnvironmentDescription) -> list[tuple[Path, Path | None]]:
     """What is to be undone there by what is known here; a mesh that others run is looked at also where nothing is known."""
     folder = environment_folder(environment.name)
-    return _run_of(environment.name) or ([(folder, folder)] if environment.kind == "attached" else [])
+    return _run_of(environment.name) or ([] if is_deployed(environment) else [(folder, folder)])
 
 
 def _run_of(environment_id: str) -> list[tuple[Path, Path | None]]:
@@ -311,5 +312,5 @@ def runs_to_recover(out: Path) -> list[Path]:
 
 
 def _can_be_undone(started: ev.RunStarted) -> bool:
-    """Processes of another boot are gone; members of an attached mesh never were of this machine's boot."""
-    return started.boot == boot_id() or started.plan.environment.kind == "attached"
+    """Processes of another boot are gone; containers and members elsewhere are not."""
+    return started.boot == boot_id() or kind_of(started.plan.environment).outlives_boots

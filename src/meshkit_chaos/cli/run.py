@@ -20,7 +20,7 @@ from meshkit_chaos.campaign.results import read_results
 from meshkit_chaos.campaign.selection import select
 from meshkit_chaos.campaign.sharding import Shard
 from meshkit_chaos.cli.app import conceal, runs_in, say
-from meshkit_chaos.cli.built import BUILT, as_built
+from meshkit_chaos.cli.built import BUILT, as_built, refuse_undeployed
 from meshkit_chaos.cli.histories import HISTORY, HISTORY_VARIABLE
 from meshkit_chaos.cli.options import ALLOW, ENVIRONMENT, FILE, FORMAT, NIGHT, SEED, TAGS, VARS, duration, pairs, window
 from meshkit_chaos.cli.outcome import show, write_documents
@@ -38,6 +38,7 @@ from meshkit_chaos.plan import fault_steps, seed_of_night
 from meshkit_chaos.report.live import LiveView
 from meshkit_chaos.run.signals import minded
 from meshkit_chaos.run.watchdog import Then
+from meshkit_chaos.scenario.kinds.table import is_deployed, is_virtual
 from meshkit_chaos.scenario.model import Repeats, Scenario, ScenarioFile
 from meshkit_chaos.slo import Duration
 
@@ -224,11 +225,10 @@ def open_place(
             place.close()
             raise
     scenarios, described, _ = load_both(file, Path(environment) if environment else None)
-    if built is not None and described.kind != "process":
-        raise UsageError(f"--built is about binaries that are deployed, and kind: {described.kind} deploys none")
-    if described.kind == "simulated":
+    refuse_undeployed(described, built)
+    if is_virtual(described):
         return SimulatedPlace(described, given, talk), scenarios
-    if described.kind == "attached":
+    if not is_deployed(described):
         state = attach(described, given, environment_id=described.name, allow=allow, wait=wait)
         return StandingPlace(state.id, talk, wait=wait), scenarios
     refusal = None

@@ -4,10 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
-import ipaddress
 import os
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 from typing import Final, NotRequired, Protocol, TypedDict, Unpack
@@ -15,16 +14,12 @@ from typing import Final, NotRequired, Protocol, TypedDict, Unpack
 from meshkit_chaos.campaign.campaign import RunOf
 from meshkit_chaos.cli.sources import annotator_for, connection_for
 from meshkit_chaos.clock import Clock, SystemClock
-from meshkit_chaos.environments.capabilities import capabilities_of
-from meshkit_chaos.environments.conditions import refuse_lacking
-from meshkit_chaos.environments.logs import LOGS, collect_logs
+from meshkit_chaos.environments.kinds.driver import EnvironmentRequest, driver_of, refuse_lacking
+from meshkit_chaos.environments.logs import LOGS
 from meshkit_chaos.environments.permission import NOTHING, Allowed, CommandUse, allowed, commands_in, commands_of, refuse
-from meshkit_chaos.environments.process import ProcessEnvironment
-from meshkit_chaos.environments.processes import find_marked
 from meshkit_chaos.environments.protocol import Environment, asked_from
 from meshkit_chaos.environments.resolving import platform_name, with_variables
 from meshkit_chaos.environments.secrets import HIDES_NOTHING, Redactor, Secrets
-from meshkit_chaos.environments.simulated import SimulatedEnvironment
 from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_virtually
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.journal.store import Reader
@@ -32,8 +27,7 @@ from meshkit_chaos.measure.annotations import Annotator
 from meshkit_chaos.measure.machine import LocalMachine, MachineSource
 from meshkit_chaos.measure.sampler import Sampler
 from meshkit_chaos.network.clients import refuse_unreadable
-from meshkit_chaos.network.needs import refuse_where_impossible
-from meshkit_chaos.plan import Capabilities, Plan
+from meshkit_chaos.plan import Capabilities, Plan, capabilities_of
 from meshkit_chaos.run.engine import CollectLogs
 from meshkit_chaos.run.runner import Order, run_once
 from meshkit_chaos.run.watchdog import Then
@@ -69,12 +63,6 @@ class Talk:
     on_second_signal: Callable[[], None] = field(default=lambda: None)
 
 
-def _only_it_reaches(description: EnvironmentDescription) -> bool:
-    """Whether members have addresses that mean nothing, or something else, to this machine, or certificates of the run."""
-    own = description.certificates is not None and description.tls is None
-    return description.kind == "simulated" or description.network is not None or own
-
-
 def environment_class(description: EnvironmentDescription) -> str:
     """An explicit name plus a digest of kind, member count and platform: runs of one class can be compared."""
     facts = f"{description.kind}/{len(description.members)}/{platform_name()}"
@@ -91,17 +79,8 @@ def machine_of(environment: Environment, description: EnvironmentDescription) ->
     """
     if os.environ.get(MACHINE) == "ignored":
         return None
-    if description.kind == "process":
-        return LocalMachine(lambda: [one.pid for one in find_marked(environment.marker)])
-    here = description.kind == "attached" and all(_is_here(member.host) for member in description.members)
-    return LocalMachine(None) if here else None
-
-
-def _is_here(host: str) -> bool:
-    try:
-        return host == "localhost" or ipaddress.ip_address(host).is_loopback
-    except ValueError:
-        return False
+    driver = driver_of(description)
+    return LocalMachine(driver.pid_finder(environment)) if driver.runs_here(description) else None
 
 
 def sampler_for(
@@ -123,7 +102,7 @@ def sampler_for(
         check=environment.check,
         check_from=partial(asked_from, environment),
         clock=clock,
-        client=environment.client() if _only_it_reaches(plan.environment) else None,
+        client=environment.client() if driver_of(plan.environment).needs_own_client(plan.environment) else None,
         tls=(plan.environment.tls, Path(plan.environment.path).parent),
         external=connection_for(plan.environment, environment, clock),
         annotator=annotator,
@@ -146,6 +125,7 @@ def order_for(plan: Plan, environment: Environment, clock: Clock, talk: Talk, ru
         make_sampler=lambda: sampler_for(plan, environment, clock, annotator, machine=machine),
         readers=(*talk.readers, annotator.read) if annotator is not None else talk.readers,
         on_second_signal=talk.on_second_signal,
+        watched=driver_of(plan.environment).watched,
         **rest,
     )
 
@@ -156,15 +136,14 @@ class Rest(TypedDict):
     deployed: bool
     environment_id: str
     environment_folder: str
-    collect_logs: CollectLogs
+    collect_logs: NotRequired[CollectLogs]
     redactor: NotRequired[Redactor]
     leases: NotRequired[tuple[int, ...]]
     then: NotRequired[Then]
-    watched: NotRequired[bool]
 
 
 class DeployedPlace:
-    """Each run deploys its own processes, and nothing of them is left afterwards.
+    """Each run deploys its own mesh, and nothing of it is left afterwards.
 
     ``refusal``: why nothing can be deployed; every run is then announced, not begun, and recorded with that reason.
     """
@@ -177,7 +156,7 @@ class DeployedPlace:
         self._given = given
         self._talk = talk
         self._refusal = refusal
-        self._has_network = False
+        self._possible = False
         self._may_run: Allowed = NOTHING
         refuse_unreadable(description.tls, Path(description.path).parent)
         secrets = Secrets.of(description)
@@ -190,19 +169,14 @@ class DeployedPlace:
     def execute(self, plan: Plan, run: RunOf) -> None:
         if self._refusal is not None:
             raise self._refusal
-        if self.description.network is not None and not self._has_network:
-            refuse_where_impossible(self.description.network)
-            self._has_network = True
+        driver = driver_of(self.description)
+        if not self._possible:
+            driver.refuse_impossible(self.description)
+            self._possible = True
         refuse_lacking(plan)
         clock = SystemClock()
-        environment = ProcessEnvironment.planned(
-            run.folder / "environment",
-            self.description,
-            environment_id=self.description.name,
-            marker=run.run,
-            given=self._given,
-            may_run=self._may_run,
-        )
+        request = _request(self.description, run, given=self._given, may_run=self._may_run)
+        environment = driver.planned(replace(request, plan=plan))
         order = order_for(
             plan,
             environment,
@@ -212,13 +186,25 @@ class DeployedPlace:
             deployed=True,
             environment_id=self.description.name,
             environment_folder="environment",
-            collect_logs=lambda: collect_logs(environment.state, run.folder / LOGS, redactor=self.redactor),
+            collect_logs=lambda: driver.collect_logs(environment, run.folder / LOGS),
             redactor=self.redactor,
         )
         asyncio.run(run_and_close(order, clock))
 
     def close(self) -> None:
         """Nothing is held between runs."""
+
+
+def _request(description: EnvironmentDescription, run: RunOf, *, given: dict[str, str], may_run: Allowed) -> EnvironmentRequest:
+    """For an environment that lives and ends with one run."""
+    return EnvironmentRequest(
+        description=description,
+        folder=run.folder / "environment",
+        id=description.name,
+        marker=run.run,
+        given=given,
+        may_run=may_run,
+    )
 
 
 async def run_and_close(order: Order, clock: Clock) -> None:
@@ -247,7 +233,8 @@ class SimulatedPlace:
     def execute(self, plan: Plan, run: RunOf) -> None:
         loop = VirtualTimeLoop()
         clock = VirtualClock(loop)
-        environment = SimulatedEnvironment(self.description, clock, marker=run.run, given=self._given)
+        request = _request(self.description, run, given=self._given, may_run=NOTHING)
+        environment = driver_of(self.description).in_virtual_time(request, clock)
         order = order_for(
             plan,
             environment,
@@ -257,8 +244,6 @@ class SimulatedPlace:
             deployed=True,
             environment_id=self.description.name,
             environment_folder="environment",
-            collect_logs=list,
-            watched=False,
         )
         run_virtually(loop, run_and_close(order, clock))
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from contextlib import AbstractAsyncContextManager
 from pathlib import Path
+from typing import cast
 
 from meshkit_chaos.clock import Clock
-from meshkit_chaos.environments.attached import AttachedEnvironment
-from meshkit_chaos.environments.process import ProcessEnvironment
+from meshkit_chaos.environments.kinds.driver import StandingEnvironment
 from meshkit_chaos.environments.protocol import Environment
 from meshkit_chaos.environments.templates import render
 from meshkit_chaos.errors import CannotRun
@@ -15,6 +15,7 @@ from meshkit_chaos.measure.annotations import Annotator
 from meshkit_chaos.measure.connecting import Connection
 from meshkit_chaos.measure.exchange import Exchange
 from meshkit_chaos.scenario.environment import EnvironmentDescription
+from meshkit_chaos.scenario.kinds.table import is_virtual
 
 
 def connection_for(description: EnvironmentDescription, environment: Environment, clock: Clock) -> Connection | None:
@@ -22,9 +23,9 @@ def connection_for(description: EnvironmentDescription, environment: Environment
     external = description.metrics.external if description.metrics is not None else None
     if external is None:
         return None
-    if not isinstance(environment, ProcessEnvironment | AttachedEnvironment):
+    if is_virtual(description):
         raise CannotRun(f"nothing scrapes an environment of kind {description.kind}", hint="write `url` below `metrics`")
-    members = {spec.name: spec.values for spec in environment.state.members}
+    members = {spec.name: spec.values for spec in cast(StandingEnvironment, environment).state.members}
     first = next(iter(members.values()), {})
     return Connection(
         external=external,

@@ -18,9 +18,8 @@ from meshkit_chaos.cli.app import say
 from meshkit_chaos.cli.run_targets import Talk, order_for, permitted, run_and_close
 from meshkit_chaos.clock import SystemClock, ulid
 from meshkit_chaos.environments import state as env_state
-from meshkit_chaos.environments.attached import register
-from meshkit_chaos.environments.conditions import refuse_lacking
-from meshkit_chaos.environments.opening import StandingEnvironment, open_environment
+from meshkit_chaos.environments.kinds.driver import EnvironmentRequest, StandingEnvironment, driver_of, refuse_lacking
+from meshkit_chaos.environments.opening import open_environment
 from meshkit_chaos.environments.permission import NOTHING, Allowed, commands_in, commands_of
 from meshkit_chaos.environments.registry import environment_folder
 from meshkit_chaos.environments.state import EnvironmentState, OpenRun, Quarantine
@@ -30,6 +29,7 @@ from meshkit_chaos.plan import Plan
 from meshkit_chaos.run.recovery import close_books, read_facts, settled, touched_nothing, what_is_left
 from meshkit_chaos.run.watchdog import NOTHING_MORE, Then
 from meshkit_chaos.scenario.environment import EnvironmentDescription
+from meshkit_chaos.scenario.kinds.table import is_deployed
 from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.slo import Duration
 
@@ -90,7 +90,6 @@ class StandingPlace:
             deployed=False,
             environment_id=self._id,
             environment_folder=str(self._folder),
-            collect_logs=list,
             redactor=self.redactor,
             leases=(self._lease,),
             then=self._then,
@@ -157,19 +156,20 @@ def attach(
         if not dirty:
             _refuse_dirty(folder, environment_id)
         known = env_state.owned_state(folder)
-        if known is not None and known.description.kind != "attached":
+        if known is not None and is_deployed(known.description):
             hint = f"give the attached one another name, or take that down: meshkit-chaos env down {environment_id}"
             raise CannotRun(f"{environment_id} is the id of an environment that was deployed here", hint=hint)
         uses = commands_of(description)
         was_allowed = known is not None and known.description.digest == description.digest
-        return register(
-            folder,
-            description,
-            environment_id=environment_id,
+        request = EnvironmentRequest(
+            description=description,
+            folder=folder,
+            id=environment_id,
             marker=known.marker if known is not None else ulid(SystemClock()),
             given=given,
             may_run=permitted(uses, allow=allow or was_allowed),
         )
+        return driver_of(description).register(request)
     finally:
         os.close(lease)
 

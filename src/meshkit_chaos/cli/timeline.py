@@ -5,6 +5,7 @@ from __future__ import annotations
 from meshkit_chaos.faults import CATALOGUE, ParameterValue
 from meshkit_chaos.judge.phrases import counted, say_moment
 from meshkit_chaos.plan import AdjustNode, HoldNode, InjectNode, LeftOutNode, Node, Plan, RevertNode, UntilNode, target_words
+from meshkit_chaos.scenario.kinds.table import is_deployed
 from meshkit_chaos.slo import Duration, Objective
 
 
@@ -49,7 +50,7 @@ def _reach(plan: Plan) -> str:
 
 
 def _begin(plan: Plan) -> str:
-    if plan.environment.kind == "attached":
+    if not is_deployed(plan.environment):
         return f"  {'attach':<11} to the mesh as it runs; nothing is deployed"
     return f"  {'deploy':<11} every member, until ready"
 

@@ -262,3 +262,13 @@ def configuration_digest(pid: int) -> str:
         return hashlib.sha256((_PROC / str(pid) / "cmdline").read_bytes()).hexdigest()
     except OSError:
         return ""
+
+
+def obeyed(process: MarkedProcess, number: signal.Signals) -> bool:
+    match number:
+        case signal.SIGSTOP:
+            return process.stopped
+        case signal.SIGCONT:
+            return not process.stopped
+        case _:
+            return not process.alive

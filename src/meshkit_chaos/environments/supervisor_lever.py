@@ -1,7 +1,7 @@
 """One lever of a member that supervisord keeps alive, or one look at it, as a program: ``… ACT PROGRAM SERVER``.
 
 ``SERVER`` is where supervisord listens: ``unix:///run/supervisor.sock`` or ``http://127.0.0.1:9001``. Ends with 0, or says why
-not.
+not. Stored environments and records name this module in their commands, so it cannot move to ``kinds/attached``.
 """
 
 from __future__ import annotations

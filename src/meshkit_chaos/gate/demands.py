@@ -317,6 +317,7 @@ RULES: Final[dict[type, dict[str, Rule]]] = {
         "levers": _entries,
         "named_levers": _entries,
         "observe": _other,
+        "settings": _entries,
         "lever_lag": _other,
         "clients": _named("name"),
         "dependencies": _named("name"),

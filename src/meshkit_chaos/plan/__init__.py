@@ -14,7 +14,7 @@ from meshkit_chaos.plan.model import (
     RevertNode,
     UntilNode,
 )
-from meshkit_chaos.plan.planner import STEADY_WITHIN, make_plan
+from meshkit_chaos.plan.planner import STEADY_WITHIN, capabilities_of, make_plan
 from meshkit_chaos.plan.refusing import refusals
 from meshkit_chaos.plan.spreading import drawn_moment, seed_of_night
 from meshkit_chaos.plan.targets import blast_limit, candidates_of, draw, named_by, set_apart, target_words, wanted
@@ -32,6 +32,7 @@ __all__ = [
     "UntilNode",
     "blast_limit",
     "candidates_of",
+    "capabilities_of",
     "compile_steps",
     "counted_from",
     "draw",

@@ -11,6 +11,7 @@ from meshkit_chaos.plan.refusing import refusals, sample_lag
 from meshkit_chaos.plan.spreading import drawn_moment
 from meshkit_chaos.plan.targets import blast_limit
 from meshkit_chaos.scenario.environment import EnvironmentDescription
+from meshkit_chaos.scenario.kinds.table import kind_of
 from meshkit_chaos.scenario.model import MembersPrerequisite, Scenario
 from meshkit_chaos.slo import Duration
 
@@ -18,6 +19,18 @@ _LEVER_TIME: Final = Duration(5 * 10**9)  # how long pulling the levers of one s
 _ROUND: Final = Duration(200 * 10**6)
 STEADY_WITHIN: Final = Duration(10 * 10**9)
 """How long a mesh that has just come up may take to reach its steady state, before the baseline begins."""
+
+
+def capabilities_of(environment: EnvironmentDescription) -> Capabilities:
+    """What an environment can do, as its kind says from the document alone."""
+    kind = kind_of(environment)
+    return Capabilities(
+        members=tuple(member.name for member in environment.members),
+        levers=kind.levers(environment),
+        conditions=kind.conditions(environment),
+        roles=tuple(environment.roles),
+        tells_identity=kind.tells_identity(environment),
+    )
 
 
 def make_plan(
@@ -74,7 +87,7 @@ def _slowness(environment: EnvironmentDescription) -> Duration:
 
 def _start_time(environment: EnvironmentDescription) -> Duration:
     """How long stopping and (re)starting members may take, and what its commands or the others' consent may."""
-    by_commands = environment.lever_timeout * 3 * len(environment.members) if environment.kind == "attached" else Duration(0)
+    by_commands = environment.lever_timeout * 3 * len(environment.members) if kind_of(environment).remote else Duration(0)
     agreed = environment.membership.within if environment.membership else Duration(0)
     return environment.slowest_act + _LEVER_TIME + by_commands + agreed
 

@@ -7,17 +7,17 @@ their places, before anybody runs anything.
 from __future__ import annotations
 
 import difflib
-from collections.abc import Collection, Iterable
+from collections.abc import Iterable
 
-from meshkit_chaos.faults import CATALOGUE, CONDITION_NAMES, Aim, Fault, Shape, beyond_netem, parse_size, size_text
+from meshkit_chaos.faults import CATALOGUE, Aim, Fault, Shape, parse_size, size_text
 from meshkit_chaos.plan.compiling import compile_steps, fault_steps
 from meshkit_chaos.plan.held import least_count, members_held, surely_held, surely_hit, surely_taken
 from meshkit_chaos.plan.model import Capabilities, InjectNode, Node, RevertNode
 from meshkit_chaos.plan.refusing_services import refusals_of_service
 from meshkit_chaos.plan.targets import blast_limit, candidates_of, named_by, set_apart
-from meshkit_chaos.scenario.environment import BY_COMMANDS, EnvironmentDescription
+from meshkit_chaos.scenario.environment import EnvironmentDescription
+from meshkit_chaos.scenario.kinds.table import kind_of
 from meshkit_chaos.scenario.model import FaultStep, Scenario
-from meshkit_chaos.scenario.offered import missing_key
 from meshkit_chaos.scenario.refusal import PlanRefusal
 from meshkit_chaos.scenario.step_numbers import MOST_STEPS, steps_in_all
 from meshkit_chaos.slo import Duration
@@ -28,7 +28,11 @@ def refusals(
 ) -> tuple[PlanRefusal, ...]:
     """Every reason against the run; none where it can be planned."""
     limit = blast_limit(scenario.blast_radius, len(capabilities.members))
-    found = [*_of_steps(scenario, environment, capabilities, limit), *_of_metrics(scenario, environment)]
+    found = [
+        *_of_steps(scenario, environment, capabilities, limit),
+        *kind_of(environment).refusals(scenario, environment),
+        *_of_metrics(scenario, environment),
+    ]
     if (number := steps_in_all(scenario.steps)) > MOST_STEPS:
         return (*found, PlanRefusal(reason=f"with all repetitions the run has {number} steps; expected at most {MOST_STEPS}"))
     nodes = compile_steps(scenario.steps, members=capabilities.members, seed=seed)
@@ -52,12 +56,12 @@ def _of_steps(
         fault = fault.given(step.parameters)
         if missing := sorted(fault.levers - capabilities.all_levers):
             reason = f"fault {step.fault} needs the levers {', '.join(missing)}, which {environment.kind} lacks"
-            yield PlanRefusal(step=step.id, key="fault", reason=reason, hint=_cure(environment, missing))
+            yield PlanRefusal(step=step.id, key="fault", reason=reason, hint=kind_of(environment).cure(environment, missing))
         if fault.by_identity and not capabilities.tells_identity:
             reason = f"only a member's identity shows that {step.fault} bit, and there is no observe.identity"
             hint = f"write `identity` below `observe` in {environment.path}"
             yield PlanRefusal(step=step.id, key="fault", reason=reason, hint=hint)
-        if "drain" in step.parameters and environment.drain is None and environment.kind == "process":
+        if "drain" in step.parameters and not kind_of(environment).drains(environment):
             hint = f"write `drain` in {environment.path}: what a member is asked"
             yield PlanRefusal(step=step.id, key="with", reason="nothing says how a member is drained there", hint=hint)
         yield from _of_target(step, environment, capabilities)
@@ -71,22 +75,6 @@ def _of_steps(
             yield PlanRefusal(step=step.id, key="target", reason=f"{count} members exceed the blast radius of {limit}")
         elif not misnamed and (reason := _aimless(step, fault, environment, capabilities.members)):
             yield PlanRefusal(step=step.id, key="target", reason=reason)
-
-
-def _cure(environment: EnvironmentDescription, levers: Collection[str]) -> str:
-    """How levers come into the environment's document, or which kind of environment has them."""
-    if environment.kind == "attached":
-        if BY_COMMANDS.issuperset(levers):
-            return f"write below `levers` in {environment.path} what pulls them, or choose another fault"
-        keys = [key for name in CONDITION_NAMES if name in levers and (key := missing_key(name))]
-        keys += ["`network: isolated`"] if "shape" in levers else ["`membership`"] if "leave" in levers else []
-        with_keys = f" with {' and '.join(keys)}" if keys else ""
-        return f"no attached mesh can do this: choose another fault, or an environment of kind `process`{with_keys}"
-    if told := [missing_key(name) for name in CONDITION_NAMES if name in levers]:
-        return f"write {' and '.join(told)} in {environment.path}"
-    if "shape" in levers:
-        return f"write `network: isolated` in {environment.path}"
-    return f"say in {environment.path}, below `membership`, how members leave and join"
 
 
 def _of_target(step: FaultStep, environment: EnvironmentDescription, capabilities: Capabilities) -> Iterable[PlanRefusal]:
@@ -106,9 +94,6 @@ def _of_target(step: FaultStep, environment: EnvironmentDescription, capabilitie
 
 
 def _of_metrics(scenario: Scenario, environment: EnvironmentDescription) -> Iterable[PlanRefusal]:
-    if environment.kind == "simulated" and sample_lag(environment) > Duration(0):
-        reason = "nothing real scrapes a simulated mesh: its environment must say `url` below `metrics`"
-        yield PlanRefusal(reason=reason, hint=f"write `url` below `metrics` in {environment.path}")
     if environment.metrics is None and any(indicator.source == "scrape" for indicator in scenario.indicators):
         reason = "its indicators read metrics, and the environment says no address for them"
         yield PlanRefusal(reason=reason, hint=f"write `metrics: {{url: …}}` in {environment.path}")
@@ -177,8 +162,8 @@ def _aimless(step: FaultStep, fault: Fault, environment: EnvironmentDescription,
         calls = fault.inject(aim)
     except (ValueError, KeyError) as error:
         return str(error)
-    by_kernel = environment.network is not None and environment.network.backend == "netem"
-    return next((told for call in calls if by_kernel and isinstance(call, Shape) and (told := beyond_netem(call.policy))), "")
+    reasons = (kind_of(environment).cannot_shape(environment, call.policy) for call in calls if isinstance(call, Shape))
+    return next(filter(None, reasons), "")
 
 
 def _in_place_of_roles(

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from meshkit_chaos.faults import Fault
 from meshkit_chaos.scenario.environment import EnvironmentDescription
+from meshkit_chaos.scenario.kinds.table import is_virtual
 from meshkit_chaos.scenario.model import FaultStep
 from meshkit_chaos.scenario.refusal import PlanRefusal
 
@@ -24,6 +25,6 @@ def refusals_of_service(step: FaultStep, fault: Fault, environment: EnvironmentD
         reason = "a dependency is not drained: `drain` in the environment says what members are asked"
         yield PlanRefusal(step=step.id, key="with", reason=reason, hint="leave out `drain`")
     port = environment.certificates.port if environment.certificates is not None else ""
-    if "replace-certificate" in fault.pulls and environment.kind == "process" and port not in hit.ports:
+    if "replace-certificate" in fault.pulls and not is_virtual(environment) and port not in hit.ports:
         reason = f"{hit.name} shows no certificate: it has no port {port!r}, at which members show theirs"
         yield PlanRefusal(step=step.id, key="target", reason=reason, hint=_OTHERS)

@@ -34,6 +34,7 @@ from meshkit_chaos.report.wording import (
     sentence_of,
     subject_text,
 )
+from meshkit_chaos.scenario.kinds.table import is_virtual
 
 MOST_EVENTS: Final = 2_000
 _OPEN_RUNS: Final = 3
@@ -299,7 +300,7 @@ def _kind(event: ev.AnyEvent | ev.Unknown) -> str:
 
 def _began(started: ev.RunStarted) -> str:
     """When; a simulated mesh has a calendar of its own."""
-    return _wall(started.wall_ns) + (" in virtual time" if started.plan.environment.kind == "simulated" else "")
+    return _wall(started.wall_ns) + (" in virtual time" if is_virtual(started.plan.environment) else "")
 
 
 def _facts(run: RunReport) -> tuple[tuple[str, str], ...]:

@@ -17,6 +17,7 @@ from meshkit_chaos.plan import AdjustNode, InjectNode, Plan, candidates_of, draw
 from meshkit_chaos.run import commands as do
 from meshkit_chaos.run.noticing import noticing
 from meshkit_chaos.run.undoing import changed, compared, not_running, undo
+from meshkit_chaos.scenario.kinds.table import kind_of
 from meshkit_chaos.scenario.model import Target
 from meshkit_chaos.slo import Duration
 
@@ -207,7 +208,7 @@ class Actor:
 
     async def _look(self, node: str, injection: _Injection) -> str:
         """Observe each member until the effect is seen; say why not, where it is not."""
-        within = self._plan.environment.lever_timeout.ns if self._by_commands else _EFFECT_WITHIN_NS
+        within = self._plan.environment.lever_timeout.ns if self._remote else _EFFECT_WITHIN_NS
         until = self._clock.monotonic_ns() + within
         while True:
             missing = await self._missing(injection, injection.fault.effect)
@@ -271,7 +272,7 @@ class Actor:
 
     async def outlast(self, before: dict[str, MemberState] | None) -> None:
         """Levers that were given up may act late. Watch their members for as long as they can, and undo what they do."""
-        until = self._clock.monotonic_ns() + self._plan.environment.acts_late_by.ns
+        until = self._clock.monotonic_ns() + kind_of(self._plan.environment).acts_late_by(self._plan.environment).ns
         while before is not None and self._doubtful and self._clock.monotonic_ns() < until:
             await asyncio.sleep(_LATE_LOOK_EVERY_S)
             after, _ = await compared(self._environment, before)
@@ -297,7 +298,7 @@ class Actor:
             watched = () if command.at_once else calls
             async with noticing(self._environment, self._clock, watched) as running:
                 problem = await undo(self._environment, calls, until - self._clock.monotonic_ns(), before=problem)
-            if not problem and self._by_commands:  # a process that was started and is gone has died, which the run must tell
+            if not problem and self._remote:  # a process that was started and is gone has died, which the run must tell
                 problem = await self._still_gone(self._injections[injection])
             if not problem:
                 await self._tell_replaced(let_go)
@@ -311,7 +312,7 @@ class Actor:
     async def _let_go(self, node: str) -> dict[str, str]:
         """Whose process a momentary fault is done with: the undo finds it running, and would hide its death by starting it."""
         injection = self._injections[node]
-        if not injection.fault.momentary or not injection.intent.undo or node in self._doubtful or self._by_commands:
+        if not injection.fault.momentary or not injection.intent.undo or node in self._doubtful or self._remote:
             return {}
         others = {member for one in self._holding - {node} for member in self._injections[one].aim.targets}
         seen = await self._seen_soon()
@@ -350,12 +351,12 @@ class Actor:
 
     def _lever_time(self, calls: int) -> Duration:
         """A command has a time-out of its own, and says what it was that hung: only then is this one over."""
-        by_commands = self._plan.environment.lever_timeout * 3 * calls if self._by_commands else Duration(0)
+        by_commands = self._plan.environment.lever_timeout * 3 * calls if self._remote else Duration(0)
         return LEVER_TIME + by_commands + self._plan.environment.slowest_act
 
     @property
-    def _by_commands(self) -> bool:
-        return self._plan.environment.kind == "attached"
+    def _remote(self) -> bool:
+        return kind_of(self._plan.environment).remote
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -15,6 +15,7 @@ from typing import Final
 import msgspec
 
 from meshkit_chaos.clock import Clock, iso
+from meshkit_chaos.environments.kinds.driver import driver_of
 from meshkit_chaos.environments.state import (
     STATE,
     EnvironmentState,
@@ -29,6 +30,7 @@ from meshkit_chaos.errors import ChaosError, EnvironmentBusy
 from meshkit_chaos.journal.record import Record
 from meshkit_chaos.run.persisting import Tries, until_done
 from meshkit_chaos.run.recovery import Undoer, Undone, folder_of_environment, settled, undo_run
+from meshkit_chaos.scenario.kinds.table import kind_of
 
 _FREE_WITHIN_NS: Final = 5 * 10**9
 _FREE_EVERY_S: Final = 0.005
@@ -43,6 +45,9 @@ class Cleaner:
         self._leases = leases
         self._environment: Path | None = None
         self._state: EnvironmentState | None = None
+        if begun.started is not None:
+            driver_of(begun.started.plan.environment)  # imported now: the installation may be gone when it is needed
+            kind_of(begun.started.plan.environment)
         if begun.started is not None and not begun.started.deployed:
             self._environment = folder_of_environment(folder, begun.started)
             self._state = owned_state(self._environment)

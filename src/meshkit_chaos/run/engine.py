@@ -7,7 +7,7 @@ verification and teardown are never cancelled.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, Final
 
 from meshkit_chaos.clock import Clock
@@ -28,15 +28,14 @@ from meshkit_chaos.run.prerequisites import check_prerequisites
 from meshkit_chaos.run.sampling import Measuring, SampleOutlet, Sampling
 from meshkit_chaos.run.steadying import Steadying, awaited
 from meshkit_chaos.run.undoing import compared, deployed_anew
+from meshkit_chaos.scenario.kinds.table import kind_of
 from meshkit_chaos.slo import Duration
 
-_LOOK_EVERY_S: Final = 0.5
-_LOOK_BY_COMMANDS_S: Final = 2.0
 _HEAR_S: Final = 0.01
 _BEFORE_EFFECTS: Final = (ev.FaultIntended, ev.DeployIntended)
 
 
-CollectLogs = Callable[[], list[ev.LogCollected | ev.ProblemNoted]]
+CollectLogs = Callable[[], Awaitable[list[ev.LogCollected | ev.ProblemNoted]]]
 
 
 class Engine:
@@ -51,7 +50,7 @@ class Engine:
         *,
         deploys: bool,
         make_sampler: Callable[[], Sampling],
-        collect_logs: CollectLogs,
+        collect_logs: CollectLogs | None = None,
         find_leaks: Callable[[], list[ev.SecretLeaked]] = list,
     ) -> None:
         self._plan = plan
@@ -337,17 +336,17 @@ class Engine:
 
     async def _teardown(self) -> None:
         await self._measuring.stop()
-        deadline = self._clock.monotonic_ns() + 10 * 10**9
+        deadline = self._clock.monotonic_ns() + kind_of(self._plan.environment).teardown_within.ns
         self.fact(ev.TeardownIntended(marker=self._environment.marker, deadline=deadline), sync=True)
-        for logged in self._logs():
+        for logged in await self._logs():
             self._append(logged)
         left = await self._environment.teardown()
         self.fact(ev.TeardownDone(left=left), sync=True)
 
-    def _logs(self) -> list[ev.LogCollected | ev.ProblemNoted]:
+    async def _logs(self) -> list[ev.LogCollected | ev.ProblemNoted]:
         """Logs are never worth a teardown: where nothing was deployed, or nothing can be read, that is noted."""
         try:
-            return self._collect_logs()
+            return await self._collect_logs() if self._collect_logs is not None else []
         except (ChaosError, OSError) as error:
             return [ev.ProblemNoted(where="logs", message=str(error))]
 
@@ -363,7 +362,7 @@ class Engine:
     async def _watch_members(self) -> None:
         """Notice a member that ends although no fault holds it."""
         while True:
-            await asyncio.sleep(_LOOK_BY_COMMANDS_S if self._plan.environment.kind == "attached" else _LOOK_EVERY_S)
+            await asyncio.sleep(kind_of(self._plan.environment).look_every_s)
             if self._state.stage not in ("verifying", "tearing", "over"):
                 await self._look_at_members()
 

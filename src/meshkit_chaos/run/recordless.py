@@ -11,12 +11,14 @@ from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.environments.opening import StandingEnvironment, open_environment
+from meshkit_chaos.environments.kinds.driver import StandingEnvironment
+from meshkit_chaos.environments.opening import open_environment
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.faults import LeverCall, MemberState, Resume, Start, lever_name
 from meshkit_chaos.run.recovery import Undoer, Undone, close_books, held_for
 from meshkit_chaos.run.restoring import ready_soon, undo_within
 from meshkit_chaos.run.undoing import not_running, not_serving, undo
+from meshkit_chaos.scenario.kinds.table import is_deployed
 
 _BY_HAND: Final = "put them right by hand, then recover again"
 _LOOK_EVERY_S: Final = 0.2
@@ -43,7 +45,7 @@ async def look_without_record(folder: Path, run_folder: Path, *, broken: bool) -
     with held_for(folder, Undoer(writer="recover", reason="")):
         environment = _open(folder)
         try:
-            if environment.state.description.kind == "attached":
+            if not is_deployed(environment.state.description):
                 undone = await _attached(environment, broken=broken)
             else:
                 undone = _deployed(await environment.observe(), folder, run_folder)

@@ -13,12 +13,10 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from meshkit_chaos.clock import Clock, boot_id
-from meshkit_chaos.environments import processes
+from meshkit_chaos.environments.kinds.driver import StandingEnvironment, driver_of
 from meshkit_chaos.environments.leaks import find_leaks, hiding
-from meshkit_chaos.environments.logs import LOGS, collect_logs
-from meshkit_chaos.environments.opening import StandingEnvironment, open_environment
-from meshkit_chaos.environments.process import ProcessEnvironment
-from meshkit_chaos.environments.processes import DATA_PREFIX
+from meshkit_chaos.environments.logs import LOGS
+from meshkit_chaos.environments.opening import open_environment
 from meshkit_chaos.environments.registry import environment_folder
 from meshkit_chaos.environments.state import (
     Quarantine,
@@ -34,6 +32,7 @@ from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.record import Record, fault_windows, outstanding
 from meshkit_chaos.journal.store import Journal, read_journal
 from meshkit_chaos.run.restoring import UNDO_WITHIN_NS, Restoring
+from meshkit_chaos.scenario.kinds.table import is_deployed, kind_of
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -60,7 +59,7 @@ def folder_of_environment(run_folder: Path, started: ev.RunStarted) -> Path:
     """
     if not started.deployed:
         folder = environment_folder(started.environment_id)
-        if Path(started.environment_folder) != folder and started.plan.environment.kind != "attached":
+        if Path(started.environment_folder) != folder and is_deployed(started.plan.environment):
             raise CannotRun(f"the record names an environment that is not registered here: {started.environment_folder}")
         return folder
     folder = (run_folder / started.environment_folder).resolve()
@@ -79,10 +78,10 @@ def refuse_foreign(run_folder: Path, started: ev.RunStarted) -> None:
     except FileNotFoundError:  # the results were deleted; only a watchdog comes here, with what it read itself
         owner = started.owner
     elsewhere = started.boot != boot_id()
-    outlives_boots = started.plan.environment.kind == "attached" and not started.deployed
-    if owner != os.getuid() or (started.owner != os.getuid() and not (elsewhere and outlives_boots)):
+    attached = not is_deployed(started.plan.environment) and not started.deployed
+    if owner != os.getuid() or (started.owner != os.getuid() and not (elsewhere and attached)):
         raise CannotRun(f"the run in {run_folder} belongs to user {started.owner}", hint="let that user recover it")
-    if elsewhere and not outlives_boots:
+    if elsewhere and not kind_of(started.plan.environment).outlives_boots:
         raise CannotRun(
             f"the run in {run_folder} was of another boot of this machine: none of its processes is left",
             hint="`meshkit-chaos env down` forgets an environment that was up",
@@ -159,7 +158,7 @@ def _concerns(record: Record, run_folder: Path, folder: Path) -> bool:
     assert record.started is not None
     if holds(folder, run_folder, record.started.run):
         return True
-    return record.started.plan.environment.kind == "attached" and bool(fault_windows(record)) and not settled(record)
+    return not is_deployed(record.started.plan.environment) and bool(fault_windows(record)) and not settled(record)
 
 
 def _to_be_undone(record: Record, run_folder: Path, folder: Path) -> bool:
@@ -258,33 +257,22 @@ class _Recovery:
         assert self._record.started is not None
         marker = self._record.started.run
         self._note(ev.TeardownIntended(marker=marker, deadline=self._clock.monotonic_ns() + UNDO_WITHIN_NS))
-        alive = processes.kill_all(marker, within_s=2.0)  # first of all, and without needing anything but the marker
+        description = self._record.started.plan.environment
+        driver = driver_of(description)
+        driver.halt(marker)
         environment = open_environment(self._folder)
-        left = tuple(f"process {one.pid} ({one.member}) is still there" for one in alive)
         if environment is None:
-            left = await self._remove_data(marker) or left
-        if environment is not None:
+            intended = self._record.last(ev.DeployIntended)
+            left = await driver.sweep(description, marker=marker, data=intended[1].data if intended else "")
+        else:
             self._hide(environment)
-            for logged in collect_logs(environment.state, self._run_folder / LOGS, redactor=environment.secrets.redactor):
+            for logged in await driver.collect_logs(environment, self._run_folder / LOGS):
                 self._note(logged)
             left = await environment.teardown()
             self._tell_leaks(environment)
             await environment.close()
         self._note(ev.TeardownDone(left=left))
         return Undone(acted=True, left=left)
-
-    async def _remove_data(self, marker: str) -> tuple[str, ...]:
-        """Without the environment's state there is only the intent to go by; what it names must still bear the marker."""
-        intended = self._record.last(ev.DeployIntended)
-        if intended is None or Path(intended[1].data).name != f"{DATA_PREFIX}{marker}":
-            return ()
-        assert self._record.started is not None
-        environment = ProcessEnvironment(
-            marker=marker, data=intended[1].data, description=self._record.started.plan.environment
-        )
-        left = await environment.teardown()
-        await environment.close()
-        return left
 
     async def undo_faults(self) -> Undone:
         """Whoever is not as before the first fault is undone, then looked at. An untouched environment is left alone."""

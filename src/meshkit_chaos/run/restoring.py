@@ -18,6 +18,7 @@ from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.record import FaultWindow, Record, fault_windows
 from meshkit_chaos.run.undoing import compared, deployed_anew, differences, not_ready, not_running, undo
 from meshkit_chaos.scenario.environment import EnvironmentDescription
+from meshkit_chaos.scenario.kinds.table import kind_of
 
 UNDO_WITHIN_NS: Final = 30 * 10**9
 _LOOK_EVERY_S: Final = 1.0
@@ -91,8 +92,8 @@ class Restoring:
                 await self._revert(f"{name} (held by no fault)", (name,), (call,))
 
     async def _heal(self) -> None:
-        """A local process that runs and is never ready again took harm from its fault: it is ended, and started anew."""
-        if self._description.kind != "process" or self._before is None:
+        """A member that runs and is never ready again took harm from its fault: it is ended, and started anew."""
+        if not kind_of(self._description).restarts_unready or self._before is None:
             return
         touched = {member for window in self._windows for member in window.members if self._before[member].up}
         until = self._clock.monotonic_ns() + ready_soon(self._description)
@@ -152,7 +153,7 @@ def in_doubt(record: Record) -> tuple[FaultWindow, ...]:
 
 def doubt_ends(record: Record, doubtful: Collection[FaultWindow], description: EnvironmentDescription, clock: Clock) -> int:
     """Until when their levers may act, on this clock. What failed on record may have done so long ago, by the wall clock."""
-    lag = description.acts_late_by.ns
+    lag = kind_of(description).acts_late_by(description).ns
     if not lag or record.started is None:
         return 0
     began = record.started.wall_ns - record.entries[0].t
@@ -174,6 +175,6 @@ def ready_soon(description: EnvironmentDescription) -> int:
 
 def undo_within(description: EnvironmentDescription) -> int:
     """Commands may take as long as they are allowed to, each; members are undone side by side."""
-    if description.kind != "attached":
+    if not kind_of(description).remote:
         return UNDO_WITHIN_NS + description.longest_lever.ns
     return UNDO_WITHIN_NS + description.lever_timeout.ns * 3 + description.slowest_act.ns

@@ -49,7 +49,7 @@ class Order:
     subject: dict[str, str]
     repeat: int
     make_sampler: Callable[[], Sampling]
-    collect_logs: CollectLogs
+    collect_logs: CollectLogs | None = None
     redactor: Redactor = HIDES_NOTHING
     readers: tuple[Reader, ...] = ()
     leases: tuple[int, ...] = ()

@@ -8,7 +8,6 @@ from meshkit_chaos.scenario.checks import lint_template, lint_url
 from meshkit_chaos.scenario.environment import EnvironmentDescription, MembershipCall, MembershipDescription
 from meshkit_chaos.scenario.filling import filled
 from meshkit_chaos.scenario.findings import At
-from meshkit_chaos.scenario.grammar_environment import EnvironmentText
 from meshkit_chaos.scenario.grammar_membership import MembershipText
 from meshkit_chaos.scenario.reachable import known_in
 from meshkit_chaos.scenario.templates import TemplateValues, references
@@ -22,10 +21,10 @@ def built_membership(text: MembershipText | None) -> MembershipDescription | Non
     return filled(MembershipDescription, text, list=text.list.listed(), add=text.add.value(), remove=text.remove.value())
 
 
-def lint_membership(text: EnvironmentText, description: EnvironmentDescription, at: At) -> None:
+def lint_membership(description: EnvironmentDescription, at: At) -> None:
     """Find templates that nobody fills, an entry that would be everybody's, and a removal that does not say of whom."""
     found = description.membership
-    if found is None or text.kind == "attached":
+    if found is None:
         return
     place, known = at.below("membership"), known_in(description)
     _lint_call(found.list.call, at=place.below("list"), known=known)

@@ -10,7 +10,7 @@ is used, and stands in no document, state or record.
 from __future__ import annotations
 
 import re
-from typing import Final, Literal
+from typing import Any, Final, Literal, TypeVar, cast
 
 from msgspec import Struct
 
@@ -18,7 +18,9 @@ from meshkit_chaos.faults import LeverName
 from meshkit_chaos.scenario.certificates import Certificates
 from meshkit_chaos.scenario.metric_sources import ExternalMetrics, TlsFiles
 from meshkit_chaos.slo import Check, Duration
+from meshkit_chaos.slo.codec import convert
 
+Settings = TypeVar("Settings", bound=Struct)
 Backend = Literal["auto", "userspace", "netem"]
 OwnClock = Literal["", "wall", "all"]
 """Which clocks of a member can be moved: none, the one that tells the time of day, or the monotonic one with it."""
@@ -116,9 +118,6 @@ class SecretSource(Struct, frozen=True, kw_only=True):
 
 OF_BINARY: Final = re.compile(r"\$\{binary\.([^{}$\s]*)\}")
 """An argument that names a binary of the environment."""
-
-BY_COMMANDS: Final[frozenset[LeverName]] = frozenset({"kill", "stop", "start", "pause", "resume"})
-"""The levers of an attached mesh, each pulled by a program: the keys of ``levers`` in its document."""
 
 
 class LeverCommand(Struct, frozen=True, kw_only=True):
@@ -262,12 +261,13 @@ class EnvironmentDescription(Struct, frozen=True, kw_only=True):
     ``disk``: bytes that each member has on a file system of its own; 0 where it has none.
     ``clock``: which clocks the members have of their own.
     ``lever_lag``: how long after a lever's command was given up what it asked for may still happen.
+    ``settings``: what only its kind reads, as plain data, so that a new kind changes no record's format.
     """
 
     path: str
     digest: str
     name: str
-    kind: Literal["process", "simulated", "attached"]
+    kind: str
     class_name: str
     members: tuple[MemberDescription, ...]
     vars: dict[str, str] = {}
@@ -297,6 +297,11 @@ class EnvironmentDescription(Struct, frozen=True, kw_only=True):
     clock: OwnClock = ""
     dependencies: tuple[DependencyDescription, ...] = ()
     drain: Drain | None = None
+    settings: dict[str, Any] = {}
+
+    def settings_as(self, form: type[Settings]) -> Settings:
+        """``settings`` as the value that its kind stored there."""
+        return cast(Settings, convert(self.settings, form))
 
     @property
     def everyone(self) -> tuple[Described, ...]:
@@ -322,11 +327,6 @@ class EnvironmentDescription(Struct, frozen=True, kw_only=True):
     def ends_within(self) -> Duration:
         """How long an orderly end may take: to take the request to drain, to be done with it, and to end."""
         return self.stop_within + (self.drain.within * 2 if self.drain is not None else Duration(0))
-
-    @property
-    def acts_late_by(self) -> Duration:
-        """How long after a lever was given up its effect may still come. A signal to a process has acted once it is sent."""
-        return self.lever_lag if self.kind == "attached" else Duration(0)
 
     def ready_of(self, name: str) -> Ready | None:
         """When somebody who is started with the mesh is ready: a dependency and a client by what they say themselves."""

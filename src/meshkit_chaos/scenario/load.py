@@ -22,9 +22,9 @@ from meshkit_chaos.scenario.exported import Exported
 from meshkit_chaos.scenario.filling import usual
 from meshkit_chaos.scenario.findings import At, Findings
 from meshkit_chaos.scenario.grammar import DefaultsText, ScenariosText
-from meshkit_chaos.scenario.grammar_environment import EnvironmentText
 from meshkit_chaos.scenario.grammar_problems import grammar_problems, refusals
 from meshkit_chaos.scenario.grammar_shape import Place
+from meshkit_chaos.scenario.kinds.choosing import grammar_for
 from meshkit_chaos.scenario.lint import lint_plans, lint_scenarios, lint_unused
 from meshkit_chaos.scenario.model import ScenarioFile
 from meshkit_chaos.scenario.refusal import Refuse
@@ -93,8 +93,9 @@ def load_environment(data: bytes, *, path: str) -> Loaded[EnvironmentDescription
     composed = compose(data, path=path)
     if composed.root is None:
         return loaded(None, composed.problems)
-    text, problems = admitted(EnvironmentText, composed.root.data, root=composed.root, path=path)
     findings = Findings(path, composed.root)
+    grammar, written = grammar_for(composed.root.data, At(findings, ()))
+    text, problems = admitted(grammar, written, root=composed.root, path=path)
     value = None
     if text is not None:
         value = built_environment(text, at=At(findings, ()), path=path, digest=hashlib.sha256(data).hexdigest())

@@ -5,21 +5,19 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from meshkit_chaos.scenario.environment import ClientDescription, DependencyDescription, EnvironmentDescription
-from meshkit_chaos.scenario.templates import EVERY_MEMBER, TemplateValues
+from meshkit_chaos.scenario.kinds.table import kind_of
+from meshkit_chaos.scenario.templates import TemplateValues
 
 
 def known_in(environment: EnvironmentDescription) -> TemplateValues:
-    """Everything that is there for all members. An attached one has no folder, and a host only where the document says one."""
+    """Everything that is there for all members."""
     ports = [frozenset(member.ports) for member in environment.members]
-    hosts = environment.kind != "attached" or all(member.host for member in environment.members)
-    hidden = {"member.dir"} if environment.kind == "attached" else set()
-    hidden |= set() if hosts else {"member.host"}
     return TemplateValues(
         ports=frozenset.intersection(*ports) if ports else frozenset(),
         vars=frozenset(environment.vars),
         joined=frozenset(environment.joined),
         secrets=frozenset(environment.secrets),
-        member=tuple(name for name in EVERY_MEMBER if name not in hidden),
+        member=kind_of(environment).member_templates(environment),
         certificates=frozenset(environment.certificates.files if environment.certificates is not None else ()),
         others=frozenset(name for other in environment.others for name in places_of(other, "", dict.fromkeys(other.ports, ""))),
     )

@@ -6,25 +6,25 @@ only lint can tell.
 
 from __future__ import annotations
 
+from collections import ChainMap
+from collections.abc import Iterator
 from typing import Any, Final, Literal
 
 from pydantic import BaseModel
 
 from meshkit_chaos.scenario.grammar import ScenariosText
 from meshkit_chaos.scenario.grammar_checks import CheckText
-from meshkit_chaos.scenario.grammar_environment import EnvironmentText
-from meshkit_chaos.scenario.grammar_manager import ManagerText
-from meshkit_chaos.scenario.grammar_metrics import DatasourceText, MetricsText, ReferenceText
-from meshkit_chaos.scenario.grammar_values import KIND
+from meshkit_chaos.scenario.grammar_values import KIND, Strict
 from meshkit_chaos.scenario.grammar_world import TestsText
+from meshkit_chaos.scenario.kinds.choosing import kinds_explained
+from meshkit_chaos.scenario.kinds.table import KINDS, document_of
 
 DocumentKind = Literal["scenarios", "environment", "tests"]
 _MODELS: Final[dict[str, type[BaseModel]]] = {
     "scenarios": ScenariosText,
-    "environment": EnvironmentText,
     "tests": TestsText,
 }
-_TITLES: Final = {kind: f"meshkit-chaos {kind}" for kind in _MODELS}
+_NOTES: Final = ("description", "examples", "default")
 _ONE_CHECK: Final = ("CheckText", "ProbeText", "ReadyText", "SightingText")
 
 
@@ -32,17 +32,15 @@ def _name(model: str) -> str:
     return model.removesuffix("Text")
 
 
-_ONE_KEY: Final = {_name(model.__name__): model.ONE_OF for model in (MetricsText, ReferenceText, DatasourceText, ManagerText)}
-
-
 def json_schema(document: DocumentKind) -> dict[str, Any]:
     """The schema of one kind of document, as plain JSON values."""
-    schema = model_schema(_MODELS[document], title=_TITLES[document])
+    title = f"meshkit-chaos {document}"
+    schema = model_schema(_MODELS[document], title=title) if document in _MODELS else _of_all_kinds(title)
     definitions = schema["definitions"]
     for name in _ONE_CHECK:
         if (check := definitions.get(_name(name))) is not None:
             check["oneOf"] = [{"required": [key]} for key in CheckText.CHECKS]
-    for name, keys in _ONE_KEY.items():
+    for name, keys in _alternative_keys(Strict):
         if (found := definitions.get(name)) is not None:
             found["oneOf"] = [{"required": [key]} for key in keys]
     if (talk := definitions.get("Tcp")) is not None:
@@ -52,6 +50,36 @@ def json_schema(document: DocumentKind) -> dict[str, Any]:
     if "Parallel" in definitions:
         _allow_single_steps(definitions["Parallel"])
     return schema
+
+
+def _alternative_keys(model: type[BaseModel]) -> Iterator[tuple[str, tuple[str, ...]]]:
+    """The mappings below ``model`` that take exactly one of some keys, with those keys."""
+    for below in model.__subclasses__():
+        if keys := getattr(below, "ONE_OF", ()):
+            yield _name(below.__name__), keys
+        yield from _alternative_keys(below)
+
+
+def _of_all_kinds(title: str) -> dict[str, Any]:
+    """One mapping with the keys of every kind. Lint tells those that do not fit a document's own kind."""
+    schemas = [model_schema(document_of(name).grammar, title=title) for name in KINDS]
+    keys = dict.fromkeys(key for one in schemas for key in one["properties"])
+    properties = {key: _any_of([one["properties"][key] for one in schemas if key in one["properties"]]) for key in keys}
+    return schemas[0] | {
+        "description": "The whole document.",
+        "properties": properties | {"kind": {"description": kinds_explained(), "enum": list(KINDS), "type": "string"}},
+        "required": [key for key in keys if all(key in one["required"] for one in schemas)],
+        "definitions": dict(sorted(ChainMap(*(one["definitions"] for one in schemas)).items())),
+    }
+
+
+def _any_of(meanings: list[dict[str, Any]]) -> dict[str, Any]:
+    """A key that several kinds have: it takes the forms of all, and is explained by each."""
+    forms = [{word: said for word, said in one.items() if word not in _NOTES} for one in meanings]
+    forms = [form for number, form in enumerate(forms) if form not in forms[:number]]
+    notes = {word: said for word, said in meanings[0].items() if word in _NOTES}
+    description = " ".join(dict.fromkeys(one["description"] for one in meanings))
+    return (meanings[0] if len(forms) == 1 else notes | {"anyOf": forms}) | {"description": description}
 
 
 def model_schema(model: type[BaseModel], *, title: str) -> dict[str, Any]:

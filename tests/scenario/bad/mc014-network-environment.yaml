@@ -1,6 +1,6 @@
 version: 1
 name: mesh
-kind: attached
+kind: process
 network: {mtu: 100, backend: magic}
 members: [node-1]
 levers: {}

@@ -1,0 +1,140 @@
+"""Acts on members: written down before they are done, done, looked at, and undone, by whoever comes.
+
+Each layer is a folder of its own, with the call that made it and what the act noted. Once undone it is kept under another name,
+which needs no space on any disk: what comes back late is then still known for what it is, and can be undone again.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import hashlib
+import shutil
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Final
+
+import msgspec
+
+from meshkit_chaos.environments.acts.act import Acting, Hands, MemberLayer
+from meshkit_chaos.environments.acts.one_process import ProcessHits
+from meshkit_chaos.environments.acts.operated import OperatorLevers
+from meshkit_chaos.environments.processes import MarkedProcess
+from meshkit_chaos.environments.state import MemberSpec
+from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.faults import ConditionName, Impose, Lift, NamedLever, Reading, condition_name
+from meshkit_chaos.journal.durable import write_durably
+from meshkit_chaos.scenario.environment import EnvironmentDescription
+from meshkit_chaos.slo import Duration
+from meshkit_chaos.slo.codec import decode, encode
+
+ACTS: Final[dict[ConditionName, Acting[Any]]] = {"hit-process": ProcessHits(), "named-lever": OperatorLevers()}
+_FOLDER: Final = ".acts"
+_DONE: Final = "done"
+_UNDONE: Final = "undone"
+Running = Callable[[], Mapping[str, tuple[MarkedProcess, ...]]]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Layer:
+    """One that was begun. ``undone``: it was taken back since."""
+
+    call: Impose
+    place: MemberLayer
+    undone: bool
+
+    @property
+    def act(self) -> Acting[Any]:
+        return ACTS[condition_name(self.call.condition)]
+
+
+class MemberActs:
+    """``folder``: where they are written down; ``running``: the processes of members now, where they are known at all."""
+
+    def __init__(self, folder: Path, description: EnvironmentDescription, running: Running, hands: Hands) -> None:
+        self._folder = folder / _FOLDER
+        self._description, self._running, self._hands = description, running, hands
+
+    async def change(self, call: Impose | Lift, spec: MemberSpec) -> None:
+        """Do it or undo it, and return once it is so. Done twice it is done once."""
+        place = self._place(spec, hashlib.sha256(call.layer.encode()).hexdigest()[:32])
+        known = _layer(place)
+        if isinstance(call, Lift):
+            if known is not None or (known := await self._found(call, place)) is not None:
+                await self._undo(known)
+            return
+        act = ACTS[condition_name(call.condition)]
+        if known is None or known.undone:
+            await act.refuse(place, call.condition)
+            self._write(place.notes, call)
+        await act.do(place, call.condition)
+
+    async def seen(self, spec: MemberSpec) -> dict[str, Reading]:
+        """By layer, what is truly there now, whether or not it was undone."""
+        found = {}
+        for layer in self._layers(spec):
+            figures = await layer.act.look(layer.place, layer.call.condition, undone=layer.undone)
+            if figures is not None:
+                found[layer.call.layer] = Reading(lever=condition_name(layer.call.condition), figures=dict(figures))
+        return dict(sorted(found.items()))
+
+    async def _found(self, call: Lift, place: MemberLayer) -> _Layer | None:
+        """What is in force although nothing here tells who did it: another machine's run, whose record names the lever.
+
+        It is written down where that is possible, so that it is seen for as long as it is not undone.
+        """
+        if not call.named:
+            return None
+        done = Impose(member=call.member, condition=NamedLever(name=call.named), layer=call.layer, lasting=Duration(0))
+        if await ACTS["named-lever"].look(place, done.condition, undone=True) is None:
+            return None
+        with contextlib.suppress(EnvironmentProblem):
+            self._write(place.notes, done)
+        return _Layer(call=done, place=place, undone=False)
+
+    async def _undo(self, layer: _Layer) -> None:
+        """One that was undone and shows nothing is left alone. Of equal ones the newest is enough to know a late effect by."""
+        if layer.undone and await layer.act.look(layer.place, layer.call.condition, undone=True) is None:
+            return
+        await layer.act.undo(layer.place, layer.call.condition)
+        if not layer.undone:
+            with contextlib.suppress(FileNotFoundError):
+                (layer.place.notes / _DONE).rename(layer.place.notes / _UNDONE)
+        for other in self._layers(layer.place.spec):
+            if other.undone and other.call.condition == layer.call.condition and other.call.layer != layer.call.layer:
+                shutil.rmtree(other.place.notes, ignore_errors=True)
+
+    def _layers(self, spec: MemberSpec) -> Iterator[_Layer]:
+        folder = self._folder / spec.name
+        names = sorted(entry.name for entry in folder.iterdir()) if folder.exists() else []
+        return (layer for name in names if (layer := _layer(self._place(spec, name))) is not None)
+
+    def _place(self, spec: MemberSpec, name: str) -> MemberLayer:
+        return MemberLayer(
+            spec=spec,
+            notes=self._folder / spec.name / name,
+            running=lambda: self._running().get(spec.name, ()),
+            description=self._description,
+            hands=self._hands,
+        )
+
+    @staticmethod
+    def _write(notes: Path, call: Impose) -> None:
+        try:
+            shutil.rmtree(notes, ignore_errors=True)
+            notes.mkdir(parents=True, mode=0o700)
+            write_durably(notes / _DONE, encode(call))
+        except OSError as error:
+            said = f"what is done to {call.member} cannot be written down: {error.strerror}"
+            raise EnvironmentProblem(said, hint=f"make room in {notes.parent}") from error
+
+
+def _layer(place: MemberLayer) -> _Layer | None:
+    """None where none was begun. One that was never wholly written was never done."""
+    for name in (_DONE, _UNDONE):
+        try:
+            call = decode((place.notes / name).read_bytes(), Impose)
+        except (OSError, msgspec.MsgspecError, ValueError):
+            continue
+        return _Layer(call=call, place=place, undone=name == _UNDONE)
+    return None

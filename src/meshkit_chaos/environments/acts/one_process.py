@@ -1,0 +1,204 @@
+"""One process of a member, with all that it started, is killed, asked to end, or frozen; the member's main process stays.
+
+Who was hit is noted first, by pid and start time, so whoever undoes it knows them. What died is the keeper's to start again:
+where none does, the whole member is ended, to be started anew.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import re
+import signal
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import Final
+
+from meshkit_chaos.environments import processes
+from meshkit_chaos.environments.acts.act import MemberLayer
+from meshkit_chaos.environments.processes import MarkedProcess, obeyed
+from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.faults import ProcessHit
+from meshkit_chaos.faults.one_process import STILL_RUN
+from meshkit_chaos.slo import Duration
+
+_HIT: Final = "hit"
+_LOOK_EVERY_S: Final = 0.01
+_SEARCH_EVERY_S: Final = 0.1
+_OBEYS_WITHIN: Final = Duration(2 * 10**9)
+_KEEPER_WITHIN: Final = Duration(12 * 10**9)
+"""How long a keeper may take to start again what died: Patroni looks every ten seconds."""
+
+
+class ProcessHits:
+    """Acts as ``ProcessHit`` says."""
+
+    async def refuse(self, place: MemberLayer, condition: ProcessHit) -> None:
+        _chosen(place, place.running(), condition)
+
+    async def do(self, place: MemberLayer, condition: ProcessHit) -> None:
+        """Who was hit once is hit again, and nobody in its place."""
+        if not (hit := _noted(place)):
+            running = place.running()
+            hit = _family(_chosen(place, running, condition), running)
+            _note(place, hit)
+        if condition.act == "stop":
+            await _end(place, hit)
+            return
+        while True:  # what it starts before it is frozen is its own as well
+            await _signal(place, hit, signal.SIGSTOP)
+            more = [one for one in _with_children(hit, place.running()) if one.identity not in _identities(hit)]
+            if not more:
+                break
+            _note(place, more)
+            hit = (*hit, *more)
+        if condition.act == "kill":
+            await _signal(place, hit, signal.SIGKILL)
+
+    async def undo(self, place: MemberLayer, condition: ProcessHit) -> None:
+        await _signal(place, _noted(place), signal.SIGCONT)
+        if condition.act == "pause" or not _noted(place):
+            return
+        if not await _until(lambda: _is_kept(place.running(), condition), _KEEPER_WITHIN, every_s=_SEARCH_EVERY_S):
+            for process in place.running():
+                processes.send(process, signal.SIGKILL)
+            await _until(lambda: not place.running(), _OBEYS_WITHIN, every_s=_SEARCH_EVERY_S)
+
+    async def look(self, place: MemberLayer, condition: ProcessHit, *, undone: bool) -> Mapping[str, float] | None:
+        del condition
+        hit = _noted(place)
+        there = _there(hit)
+        frozen = sum(process.stopped for process in there)
+        if undone:
+            return {"frozen": float(frozen)} if frozen else None
+        return {"processes hit": float(len(hit)), STILL_RUN: float(len(there) - frozen)} if hit else None
+
+
+def _is_kept(running: Sequence[MarkedProcess], condition: ProcessHit) -> bool:
+    """Whether it runs again; where the whole member is gone, that is to be started first."""
+    return not running or bool(_fitting(running, condition))
+
+
+def _chosen(place: MemberLayer, running: Sequence[MarkedProcess], condition: ProcessHit) -> MarkedProcess:
+    """The one that is meant. Raises EnvironmentProblem where none is, or several are, or the member itself."""
+    fitting = _fitting(running, condition)
+    words = " and ".join(
+        text for text in (condition.program, condition.arguments and f"the pattern {condition.arguments!r}") if text
+    )
+    name = place.spec.name
+    if not fitting and running and _fits(running[0], condition):
+        hint = "leave out `process` to hit the whole member, or say which of the others is meant"
+        raise EnvironmentProblem(f"{words} fits only the main process of {name}, which keeps the others", hint=hint)
+    if not fitting:
+        others = ", ".join(sorted({_program(process) for process in running[1:]})) or "nothing"
+        raise EnvironmentProblem(f"no process of {name} fits {words}", hint=f"beside its main process it runs {others}")
+    if len(fitting) > 1:
+        told = "; ".join(f"{process.pid}: {' '.join(processes.words_of(process.pid))[:80]}" for process in fitting[:5])
+        hint = "add `arguments`, a pattern that is in the command line of one of them alone"
+        raise EnvironmentProblem(f"{len(fitting)} processes of {name} fit {words} ({told})", hint=hint)
+    return fitting[0]
+
+
+def _fitting(running: Sequence[MarkedProcess], condition: ProcessHit) -> list[MarkedProcess]:
+    """Those that fit, without those that another one of them started. The main process is none of them."""
+    fitting = [process for process in running[1:] if _fits(process, condition)]
+    of_others = _identities(one for process in fitting for one in _family(process, running)[1:])
+    return [process for process in fitting if process.identity not in of_others]
+
+
+def _fits(process: MarkedProcess, condition: ProcessHit) -> bool:
+    if condition.program and condition.program not in _names(process):
+        return False
+    return not condition.arguments or re.search(condition.arguments, " ".join(processes.words_of(process.pid))) is not None
+
+
+def _names(process: MarkedProcess) -> frozenset[str]:
+    """A program is known by its file, by what it was called as, and by what it calls itself, as scripts are."""
+    found = {_program(process)}
+    folder = Path(f"/proc/{process.pid}")
+    with contextlib.suppress(OSError):
+        found.add((folder / "exe").readlink().name.removesuffix(" (deleted)"))
+    with contextlib.suppress(OSError):
+        found.add((folder / "comm").read_text(encoding="utf-8", errors="replace").strip())
+    return frozenset(found)
+
+
+def _program(process: MarkedProcess) -> str:
+    return next((Path(word).name for word in processes.words_of(process.pid)[:1]), "?")
+
+
+def _family(first: MarkedProcess, running: Sequence[MarkedProcess]) -> tuple[MarkedProcess, ...]:
+    """The process and all that it started."""
+    return _with_children((first,), running)
+
+
+def _with_children(parents: Iterable[MarkedProcess], running: Sequence[MarkedProcess]) -> tuple[MarkedProcess, ...]:
+    family = list(parents)
+    parent_of = {process.pid: processes.parent_of(process.pid) for process in running}
+    for one in family:  # it grows while it is gone through
+        known = {other.pid for other in family}
+        family += [process for process in running if parent_of[process.pid] == one.pid and process.pid not in known]
+    return tuple(family)
+
+
+def _identities(those: Iterable[MarkedProcess]) -> frozenset[str]:
+    return frozenset(process.identity for process in those)
+
+
+def _there(hit: Iterable[MarkedProcess]) -> list[MarkedProcess]:
+    """Those of them that are there, as they are now. Only they are looked at: to search all processes takes a while."""
+    seen = ((process, processes.stat_of(process.pid)) for process in hit)
+    now = (replace(process, state=stat[0]) for process, stat in seen if stat is not None and stat[1] == process.started)
+    return [process for process in now if process.alive]
+
+
+def _note(place: MemberLayer, hit: Iterable[MarkedProcess]) -> None:
+    """Each is an empty file, by its identity: before anything is done to it."""
+    try:
+        for process in hit:
+            (place.notes / _HIT / process.identity).mkdir(parents=True, exist_ok=True)
+    except OSError as error:
+        said = f"who is hit of {place.spec.name} cannot be written down: {error.strerror}"
+        raise EnvironmentProblem(said, hint="make room in the temporary folder") from error
+
+
+def _noted(place: MemberLayer) -> tuple[MarkedProcess, ...]:
+    """Oldest first."""
+    folder = place.notes / _HIT
+    names = [entry.name.partition("@") for entry in folder.iterdir()] if folder.exists() else []
+    found = (MarkedProcess(pid=int(pid), started=int(since), state="?", member=place.spec.name) for pid, _, since in names)
+    return tuple(sorted(found, key=lambda process: (process.started, process.pid)))
+
+
+async def _signal(place: MemberLayer, hit: Sequence[MarkedProcess], number: signal.Signals) -> None:
+    """Signal those that are there, and wait until the effect can be seen."""
+
+    def all_did() -> bool:
+        pending = [process for process in _there(hit) if not obeyed(process, number)]
+        for process in pending:
+            processes.send(process, number)
+        return not pending
+
+    if not await _until(all_did, _OBEYS_WITHIN):
+        raise EnvironmentProblem(f"a process of {place.spec.name} did not obey {number.name} within {_OBEYS_WITHIN}")
+
+
+async def _end(place: MemberLayer, hit: Sequence[MarkedProcess]) -> None:
+    """Ask the first of them, as its keeper would, and wait for all."""
+    for process in _there(hit[:1]):
+        processes.send(process, signal.SIGTERM)
+    within = place.description.stop_within
+    if not await _until(lambda: not _there(hit), within):
+        hint = "raise `stop_within`, or use the fault kill"
+        raise EnvironmentProblem(f"a process of {place.spec.name} did not end within {within} of SIGTERM", hint=hint)
+
+
+async def _until(done: Callable[[], bool], within: Duration, *, every_s: float = _LOOK_EVERY_S) -> bool:
+    try:
+        async with asyncio.timeout(within.seconds):
+            while not done():  # noqa: ASYNC110  # processes of others: there is no event to wait for
+                await asyncio.sleep(every_s)
+    except TimeoutError:
+        return False
+    return True

@@ -1,0 +1,75 @@
+"""The operator's own levers: a command does it, another one undoes it, and a check says which of the two is so.
+
+What a command says is not believed: only the check tells. It must not hold beforehand, or it would prove nothing.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping
+from typing import Final
+
+from meshkit_chaos.clock import SystemClock
+from meshkit_chaos.environments.acts.act import MemberLayer
+from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.faults import NamedLever
+from meshkit_chaos.scenario.environment import NamedLeverDescription
+from meshkit_chaos.slo import CheckResult, Duration
+
+_ASK_WITHIN: Final = Duration(2 * 10**9)
+_ASK_EVERY_S: Final = 0.05
+
+
+class OperatorLevers:
+    """Acts as ``NamedLever`` says."""
+
+    async def refuse(self, place: MemberLayer, condition: NamedLever) -> None:
+        lever = _lever(place, condition)
+        if (await _asked(place, lever)).ok:
+            raise EnvironmentProblem(
+                f"the check of the lever {condition.name} holds for {place.spec.name} before it is pulled, and proves nothing",
+                hint="choose a check that holds only while the lever is in force, or another target",
+            )
+
+    async def do(self, place: MemberLayer, condition: NamedLever) -> None:
+        lever = _lever(place, condition)
+        if not (await _asked(place, lever)).ok:
+            await _pulled(place, condition, lever.do, undoes=False)
+
+    async def undo(self, place: MemberLayer, condition: NamedLever) -> None:
+        """Whatever was begun is undone, also where nothing is seen of it yet."""
+        if argv := _lever(place, condition).undo:
+            await _pulled(place, condition, argv, undoes=True)
+
+    async def look(self, place: MemberLayer, condition: NamedLever, *, undone: bool) -> Mapping[str, float] | None:
+        lever = _lever(place, condition)
+        if undone and not lever.undo:
+            return None  # it was done, and is meant to stay so
+        return {} if (await _asked(place, lever)).ok else None
+
+
+def _lever(place: MemberLayer, condition: NamedLever) -> NamedLeverDescription:
+    lever = place.description.named_levers.get(condition.name)
+    if lever is None:
+        there = ", ".join(place.description.named_levers) or "none"
+        said = f"environment {place.description.name} has no lever {condition.name!r} of its own"
+        raise EnvironmentProblem(said, hint=f"there are: {there}; write it below `named_levers`")
+    return lever
+
+
+async def _asked(place: MemberLayer, lever: NamedLeverDescription) -> CheckResult:
+    return await place.hands.check(place.spec.name, lever.check, min(lever.within, _ASK_WITHIN))
+
+
+async def _pulled(place: MemberLayer, condition: NamedLever, argv: tuple[str, ...], *, undoes: bool) -> None:
+    """Run the command, and wait until the check says that it worked, all within the lever's time."""
+    lever, clock = _lever(place, condition), SystemClock()
+    what = f"the {'undo of the ' if undoes else ''}lever {condition.name} of {place.spec.name}"
+    until = clock.monotonic_ns() + lever.within.ns
+    ended = await place.hands.operate(place.spec.name, argv, what=what, within=lever.within, undoes=undoes)
+    while (found := await _asked(place, lever)).ok == undoes:
+        if ended.status != 0 or clock.monotonic_ns() >= until:
+            still = "still holds" if undoes else "does not hold"
+            said = f"{what} ended with status {ended.status}, and its check {still} ({found.detail}); {ended.tail}"
+            raise EnvironmentProblem(said)
+        await asyncio.sleep(_ASK_EVERY_S)

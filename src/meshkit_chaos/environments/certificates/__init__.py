@@ -1,7 +1,0 @@
-"""The certificates that a run issues for its members: an authority of its own, what everybody got, and what a member serves."""
-
-from meshkit_chaos.environments.certificates.clients import MemberClients
-from meshkit_chaos.environments.certificates.handshake import Served, served
-from meshkit_chaos.environments.certificates.issued import Issued, issue_certificates, with_certificates
-
-__all__ = ["Issued", "MemberClients", "Served", "issue_certificates", "served", "with_certificates"]

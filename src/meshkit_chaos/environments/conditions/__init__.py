@@ -1,8 +1,0 @@
-"""Conditions that members can be put under where they are local processes: a module for each, and what keeps them in order."""
-
-from meshkit_chaos.environments.conditions.holder import Held, Holder
-from meshkit_chaos.environments.conditions.in_force import MemberConditions
-from meshkit_chaos.environments.conditions.needs import lacking_for, refuse_lacking
-from meshkit_chaos.environments.conditions.table import lacking
-
-__all__ = ["Held", "Holder", "MemberConditions", "lacking", "lacking_for", "refuse_lacking"]

@@ -1,0 +1,57 @@
+"""How a mesh that others run is registered and opened."""
+
+from __future__ import annotations
+
+import ipaddress
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Final
+
+from meshkit_chaos.environments.kinds.attached.environment import AttachedEnvironment, missing_programs, register
+from meshkit_chaos.environments.kinds.attached.resolving import resolve_attached
+from meshkit_chaos.environments.kinds.driver import Driver, EnvironmentRequest, StandingEnvironment
+from meshkit_chaos.environments.state import EnvironmentState
+from meshkit_chaos.scenario.environment import EnvironmentDescription
+
+
+class AttachedDriver(Driver):
+    """Nothing is deployed, so there is nothing to tear down and no log to collect."""
+
+    def register(self, request: EnvironmentRequest) -> EnvironmentState:
+        return register(
+            request.folder,
+            request.description,
+            environment_id=request.id,
+            marker=request.marker,
+            given=request.given,
+            may_run=request.may_run,
+        )
+
+    def open(self, state: EnvironmentState, folder: Path) -> StandingEnvironment:
+        return AttachedEnvironment(state, folder)
+
+    def missing_programs(self, state: EnvironmentState) -> tuple[str, ...]:
+        return missing_programs(state)
+
+    def runner_needs(self, description: EnvironmentDescription) -> Iterator[str]:
+        at = description.members[0].host
+        yield f"a hosted machine must reach the mesh at {at}; where it cannot, name a runner of yours with --runs-on"
+
+    def pages(self, description: EnvironmentDescription) -> dict[str, str]:
+        return {spec.name: spec.metrics for spec in resolve_attached(description, given={}) if spec.metrics}
+
+    def needs_own_client(self, description: EnvironmentDescription) -> bool:
+        return False
+
+    def runs_here(self, description: EnvironmentDescription) -> bool:
+        return all(_is_here(member.host) for member in description.members)
+
+
+def _is_here(host: str) -> bool:
+    try:
+        return host == "localhost" or ipaddress.ip_address(host).is_loopback
+    except ValueError:
+        return False
+
+
+DRIVER: Final = AttachedDriver()

@@ -1,0 +1,56 @@
+"""The description of an attached mesh → member specs, with their templates filled in. Asks nobody."""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Mapping
+from typing import Final
+
+from meshkit_chaos.environments.resolving import PASSED_ON, document_values, joined_values
+from meshkit_chaos.environments.state import MemberSpec
+from meshkit_chaos.environments.templates import render
+from meshkit_chaos.scenario.environment import (
+    EnvironmentDescription,
+    MemberDescription,
+)
+
+_OF_OPERATORS: Final = (
+    *("USER", "LOGNAME", "XDG_RUNTIME_DIR", "XDG_CONFIG_HOME", "SSH_AUTH_SOCK"),
+    *("DOCKER_HOST", "DOCKER_CONTEXT", "DOCKER_CONFIG", "CONTAINER_HOST", "KUBECONFIG"),
+)
+"""What the commands of an attached mesh need besides, to reach it as the operator does. None of these is a secret itself."""
+
+
+def resolve_attached(
+    description: EnvironmentDescription, *, given: Mapping[str, str], seen: Mapping[str, str] | None = None
+) -> tuple[MemberSpec, ...]:
+    """The members of a mesh that already runs: hosts and ports as the document has them. ``env`` is that of their commands."""
+    variables = document_values(description, given)
+    values = {member.name: _place_of(member, index, variables) for index, member in enumerate(description.members, start=1)}
+    joined = joined_values(description, values)
+    there = os.environ if seen is None else seen
+    passed_on = {name: there[name] for name in (*PASSED_ON, *_OF_OPERATORS) if name in there}
+    return tuple(
+        MemberSpec(
+            name=member.name,
+            argv=(),
+            env={
+                "PATH": os.defpath,
+                **passed_on,
+                **{name: render(text, {**values[member.name], **joined}) for name, text in member.env.items()},
+            },
+            folder="",
+            log="",
+            values={**values[member.name], **joined, "python": sys.executable},
+            metrics=render(description.metrics.url, values[member.name]) if description.metrics else "",
+        )
+        for member in description.members
+    )
+
+
+def _place_of(member: MemberDescription, index: int, variables: Mapping[str, str]) -> dict[str, str]:
+    values = {**variables, "member.name": member.name, "member.index": str(index)}
+    if member.host:
+        values["member.host"] = render(member.host, values)
+    return {**values, **{f"member.port.{name}": str(number) for name, number in member.numbers.items()}}

@@ -1,0 +1,89 @@
+"""Checks of members that are local processes: from inside a member's own network, or from where a client of the mesh is.
+
+Takes checks with their templates still open; gives results without any secret. On loopback everybody is in one place.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from pathlib import Path
+
+import httpx2
+
+from meshkit_chaos.environments.allowed_commands import Runner
+from meshkit_chaos.environments.checks import run_secretly
+from meshkit_chaos.environments.commands import Ended, Ledger
+from meshkit_chaos.environments.kinds.process.certificates import MemberClients
+from meshkit_chaos.environments.permission import Allowed
+from meshkit_chaos.environments.reach import FROM_HERE, FromClient, FromInside, Reach
+from meshkit_chaos.environments.secrets import Secrets
+from meshkit_chaos.environments.state import MemberSpec
+from meshkit_chaos.network.lab import Lab, Streams
+from meshkit_chaos.scenario.environment import EnvironmentDescription
+from meshkit_chaos.slo import Check, CheckResult, Duration
+
+
+class Asking:
+    """Of the environment whose data lies in ``data``. ``lab`` is there once the members' network is."""
+
+    def __init__(
+        self, description: EnvironmentDescription, data: Path, *, marker: str, secrets: Secrets, may_run: Allowed
+    ) -> None:
+        self.lab: Lab | None = None
+        self.may_run = may_run
+        self._description, self._data, self._marker, self._secrets = description, data, marker, secrets
+        self._from_here = MemberClients(description, data, self.connect if description.network else None)
+        self._of_clients: dict[str, MemberClients] = {}
+
+    @property
+    def client(self) -> httpx2.AsyncClient:
+        """How members are seen over HTTP."""
+        return self._from_here.seeing
+
+    async def connect(self, host: str, port: int) -> Streams:
+        return await (FROM_HERE if self.lab is None else self.lab).connect(host, port)
+
+    def inside(self, member: str) -> Reach:
+        """The member's own network, behind all its links."""
+        return FROM_HERE if self.lab is None else FromInside(self.lab, member)
+
+    async def ask(
+        self,
+        member: str,
+        check: Check,
+        timeout: Duration,  # noqa: ASYNC109  # part of the check
+        *,
+        values: Mapping[str, str],
+        place: str = "",
+        closely: bool = True,
+    ) -> CheckResult:
+        """``values`` fill its templates; ``place``: the client from whose place it is asked.
+
+        ``closely``: as a client that looks at the member's certificate.
+        """
+        reach, clients = self.inside(member), self._from_here
+        if place and self.lab is not None:
+            reach = FromClient(self.lab, place)
+            clients = self._of_clients.get(place) or MemberClients(self._description, self._data, reach.connect)
+            self._of_clients[place] = clients
+        return await run_secretly(
+            check,
+            values=values,
+            secrets=self._secrets,
+            may_run=self.may_run,
+            client=clients.judging if closely else clients.seeing,
+            timeout=timeout,
+            marker=self._marker,
+            reach=reach,
+        )
+
+    async def operate(self, spec: MemberSpec, argv: tuple[str, ...], *, what: str, within: Duration, ledger: Ledger) -> Ended:
+        """Run a command about a member that the operator allowed, from inside its network. It bears the marker, too."""
+        runner = Runner.beside(
+            self._description.path, secrets=self._secrets, may_run=self.may_run, reach=self.inside(spec.name)
+        )
+        return await runner.run_here(argv, what=what, spec=spec, marker=self._marker, within=within, ledger=ledger)
+
+    async def close(self) -> None:
+        for clients in (self._from_here, *self._of_clients.values()):
+            await clients.close()

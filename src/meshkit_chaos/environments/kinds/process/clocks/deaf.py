@@ -1,0 +1,99 @@
+"""Which members ask the C library for the time, told from their programs before anything is started.
+
+Only those can be given another time. A program that is linked statically loads no library, and Go asks the kernel itself. One
+that allocates with jemalloc asks for the time before ``libfaketime`` can tell it, and hangs.
+"""
+
+from __future__ import annotations
+
+import os
+import shutil
+from collections.abc import Collection, Iterator
+from pathlib import Path
+from typing import Final
+
+from meshkit_chaos.environments.kinds.process.resolving import find_binary
+from meshkit_chaos.environments.templates import render
+from meshkit_chaos.errors import ChaosError
+from meshkit_chaos.native import elf, marks
+from meshkit_chaos.native.source import Malformed
+from meshkit_chaos.native.verify import NotReadable, OpenFile, open_regular
+from meshkit_chaos.scenario.environment import EnvironmentDescription, binary_of
+
+_MOST_INTERPRETERS: Final = 4
+_LINE: Final = 256
+_OTHER_ALLOCATOR: Final = "write `env: {LD_PRELOAD: libc_malloc_debug.so.0}`, by which it allocates with the C library"
+
+
+def unmoved(description: EnvironmentDescription, among: Collection[str]) -> Iterator[str]:
+    """Each program that has the machine's clock whatever is done, with the members that run it.
+
+    ``among``: the members that matter; all where there is none. A program that is not there yet says nothing.
+    """
+    members: dict[tuple[Path, bool], list[str]] = {}
+    for member in description.members:
+        if (not among or member.name in among) and (program := _program(member.command, description)) is not None:
+            members.setdefault((program, "LD_PRELOAD" in member.env), []).append(member.name)
+    for (program, preloads), names in members.items():
+        if reason := deaf(program, preloads=preloads):
+            yield f"the clock of {', '.join(names)} cannot be moved: {reason}"
+
+
+def deaf(program: Path, *, preloads: bool = False) -> str:
+    """Why a program cannot be given another time; empty where it can, or where that cannot be told.
+
+    ``preloads``: its environment names libraries that come before its own, so another allocator may be among them.
+    """
+    file = _executed(program)
+    try:
+        descriptor = open_regular(file)
+    except NotReadable:
+        return ""
+    try:
+        source = OpenFile(descriptor)
+        if source.read(0, 4) != elf.MAGIC:
+            return ""
+        image = elf.read_elf(source)
+    except (Malformed, OSError):
+        return ""
+    finally:
+        os.close(descriptor)
+    if marks.GO_SECTION in image.sections:
+        return f"{file} is written in Go, and asks the kernel for the time, not the C library"
+    if image.static:
+        return f"{file} is linked statically: it does not ask the C library of the machine for the time"
+    if "/ld-musl-" in image.loader:
+        return f"{file} uses musl, and libfaketime is for the GNU C library"
+    if not preloads and any(name.startswith("libjemalloc.") for name in image.linked):
+        return f"{file} allocates with jemalloc, with which libfaketime does not start; {_OTHER_ALLOCATOR}"
+    return ""
+
+
+def _program(command: tuple[str, ...], description: EnvironmentDescription) -> Path | None:
+    values = {f"var.{name}": text for name, text in description.vars.items()}
+    folder = Path(description.path).parent
+    try:
+        if binary := binary_of(command):
+            return folder / render(description.binaries[binary].path, values)
+        return Path(find_binary(render(command[0], values)))
+    except (ChaosError, IndexError):
+        return None
+
+
+def _executed(program: Path) -> Path:
+    """Of a script, what runs it."""
+    for _ in range(_MOST_INTERPRETERS):
+        try:
+            with program.open("rb") as file:
+                first = file.read(_LINE).split(b"\n")[0]
+        except OSError:
+            break
+        words = first[2:].decode(errors="replace").split() if first.startswith(b"#!") else []
+        if not words:
+            break
+        by_name = next((word for word in words[1:] if not word.startswith("-") and "=" not in word), "")
+        named = shutil.which(by_name) if Path(words[0]).name == "env" and by_name else words[0]
+        if named is None:
+            break
+        program = Path(named)
+    return program

@@ -1,0 +1,139 @@
+"""A clock of the member's own: what its processes are told when they ask the C library for the time."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import sys
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Final
+
+from meshkit_chaos.clock import SystemClock
+from meshkit_chaos.environments.kinds.process.clocks import library
+from meshkit_chaos.environments.kinds.process.clocks.file import ClockFile
+from meshkit_chaos.environments.kinds.process.clocks.reading import asked
+from meshkit_chaos.environments.kinds.process.conditions.holder import Held
+from meshkit_chaos.environments.kinds.process.spawning import marks
+from meshkit_chaos.environments.kinds.process.users import other_account
+from meshkit_chaos.environments.processes import MarkedProcess, find_marked, kill_these
+from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.faults import Condition, MovedClock
+
+_CLOCK: Final = SystemClock()
+_MAY_BE_ENTERED: Final = 0o711
+_RIGHT_NS: Final = 10**6
+_ENDED_WITHIN_S: Final = 2.0
+_STARTED_WITHIN_S: Final = 10.0
+_DRIFTING: Final = "meshkit_chaos.environments.kinds.process.clocks.drifting"
+
+
+class OwnClocks:
+    """Holds ``MovedClock``."""
+
+    def lacking(self) -> str:
+        return "" if library.library() else "libfaketime is not installed (Debian and Ubuntu: apt-get install faketime)"
+
+    def variables(self, member: Held) -> Mapping[str, str]:
+        if library.library() is None:
+            return {}
+        file, account = ClockFile(member.notes), other_account(member.spec.user)
+        try:
+            file.make()
+            for folder in (member.notes, *member.notes.parents[:2]) if account is not None else ():
+                folder.chmod(_MAY_BE_ENTERED)
+        except OSError as error:
+            raise EnvironmentProblem(f"{member.spec.name} cannot be given a clock of its own: {error.strerror}") from error
+        library.share(member.spec, member.marker, account.owner if account is not None else None)
+        return _variables(member, file.path)
+
+    async def apply(self, member: Held, conditions: Sequence[Condition]) -> None:
+        file = ClockFile(member.notes)
+        try:
+            file.make()
+            if asked_for := [one for one in conditions if isinstance(one, MovedClock)]:
+                await _move(member, file, asked_for)
+            else:
+                _set_right(member, file)
+        except OSError as error:
+            raise EnvironmentProblem(
+                f"the clock of {member.spec.name} cannot be moved: {error.strerror or 'that took too long'}"
+            ) from error
+
+    async def look(self, member: Held) -> Mapping[str, float] | None:
+        file = ClockFile(member.notes)
+        if not file.was_ever_moved:
+            return None
+        async with asked(_variables(member, file.path)) as clock:
+            seen, moved, now = await clock.read(), file.moved(), _CLOCK.monotonic_ns()
+            if not moved.since and abs(seen.ahead) <= seen.doubt + _RIGHT_NS:
+                return None
+            return {
+                "seconds ahead": round(seen.ahead / 1e9, 6),
+                "seconds ahead as asked": round(moved.at(now) / 1e9, 6),
+                "gains a second": round(await clock.gains(moved.gains / 1e9), 6) if moved.gains else 0.0,
+                "gains a second as asked": moved.gains / 1e9,
+                "processes outside": float(sum(not _has_it(process) for process in member.processes)),
+            }
+
+    def end(self, member: Held) -> Sequence[str]:
+        return library.unshare(member.spec, member.marker)
+
+
+async def _move(member: Held, file: ClockFile, asked_for: Sequence[MovedClock]) -> None:
+    """A clock that is as it is asked for goes on as it does; what keeps it drifting may have died."""
+    was, now = file.moved(), _CLOCK.monotonic_ns()
+    moved = was.then(asked_for, now)
+    if moved == was and (not moved.gains or _drifting(member)):
+        return
+    _stop_drifting(member)
+    file.move(moved, now)
+    if moved.gains:
+        words = (sys.executable, "-P", "-m", _DRIFTING, str(member.notes))
+        process = await asyncio.create_subprocess_exec(
+            *words,
+            env={**os.environ, **marks(member.marker, _keeper(member))},
+            stdin=asyncio.subprocess.DEVNULL,
+            stdout=asyncio.subprocess.DEVNULL,
+            stderr=asyncio.subprocess.DEVNULL,
+        )
+        await asyncio.wait_for(process.wait(), _STARTED_WITHIN_S)
+
+
+def _set_right(member: Held, file: ClockFile) -> None:
+    """Once more where somebody kept it drifting: a last step may have come behind."""
+    file.set_right()
+    while _stop_drifting(member):
+        file.set_right()
+
+
+def _stop_drifting(member: Held) -> bool:
+    """Whether there was anything to stop. Raises EnvironmentProblem where it does not end."""
+    found = _drifting(member)
+    if kill_these(found, within_s=_ENDED_WITHIN_S):
+        raise EnvironmentProblem(f"what keeps the clock of {member.spec.name} drifting does not end")
+    return bool(found)
+
+
+def _drifting(member: Held) -> list[MarkedProcess]:
+    return [process for process in find_marked(member.marker) if process.member == _keeper(member)]
+
+
+def _keeper(member: Held) -> str:
+    return f"clock-of-{member.spec.name}"
+
+
+def _variables(member: Held, file: Path) -> dict[str, str]:
+    loaded = library.library()
+    if loaded is None:
+        raise EnvironmentProblem(f"libfaketime is gone, by which {member.spec.name} has a clock of its own")
+    return library.variables(file, loaded, member.description.clock, spec=member.spec, marker=member.marker)
+
+
+def _has_it(process: MarkedProcess) -> bool:
+    """Whether the process has loaded the library. One that has just ended is no exception."""
+    try:
+        loaded = Path(f"/proc/{process.pid}/maps").read_text(encoding="utf-8", errors="replace")
+    except OSError:
+        return True
+    return not loaded or library.FILE in loaded

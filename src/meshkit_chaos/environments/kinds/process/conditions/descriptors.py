@@ -1,0 +1,154 @@
+"""Few file descriptors: the soft limit of each process of the member is lowered, its hard limit is left alone.
+
+What each process had open and might open is noted first, and which limits were set. So a process that inherited a limit of ours
+is known by it, and is given the usual one, whoever does it.
+
+The kernel gives a new descriptor the lowest free number, and refuses one that is not below the limit. So a process whose
+numbers have gaps may fill them: they count as room.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import resource
+from collections.abc import Collection, Mapping, Sequence
+
+from msgspec import Struct
+
+from meshkit_chaos.environments.kinds.process.conditions.holder import Held
+from meshkit_chaos.environments.processes import MarkedProcess
+from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.faults import Condition, DescriptorLimit
+from meshkit_chaos.journal.durable import write_durably
+from meshkit_chaos.slo.codec import decode, encode
+
+_USUAL = "usual"
+_SET = "set"
+_BEFORE = "before"
+
+
+class _Before(Struct, frozen=True, kw_only=True):
+    """A process when the first limit came: its own limit, and the numbers of what it had open."""
+
+    usual: int
+    open: tuple[int, ...]
+
+
+class DescriptorLimits:
+    """Holds ``DescriptorLimit``."""
+
+    def lacking(self) -> str:
+        return "" if hasattr(resource, "prlimit") else "limits of other processes cannot be set here (prlimit needs Linux)"
+
+    def variables(self, member: Held) -> Mapping[str, str]:
+        del member
+        return {}
+
+    async def apply(self, member: Held, conditions: Sequence[Condition]) -> None:
+        more = min((one.more for one in conditions if isinstance(one, DescriptorLimit)), default=None)
+        try:
+            before = _noted(member) if more is None else _note(member)
+            for process in member.processes:
+                _give(member, process, before, more)
+        except (OSError, ValueError) as error:
+            raise EnvironmentProblem(f"the limit of open files of {member.spec.name} cannot be changed: {error}") from error
+        if more is None:
+            (member.notes / _BEFORE).unlink(missing_ok=True)
+
+    async def look(self, member: Held) -> Mapping[str, float] | None:
+        """Of the process that is nearest to its limit: of those that were limited, where there are any."""
+        before, ours = _noted(member), _ours(member)
+        limits = {process: limit for process in member.processes if (limit := _limit(process)) >= 0}
+        limited = [process for process, limit in limits.items() if _is_limited(process, limit, before, ours)]
+        if not limited and not (limits and before):
+            return None
+        room, limit = min((room_below(limits[process], _open(process)), limits[process]) for process in limited or limits)
+        return {"open files at most": float(limit), "open files": float(limit - room), "processes limited": float(len(limited))}
+
+    def end(self, member: Held) -> Sequence[str]:
+        del member
+        return ()
+
+
+def limit_for(more: int, is_open: Collection[int]) -> int:
+    """The limit under which so many more can be opened."""
+    limit = more
+    for number in sorted(is_open):
+        if number > limit:
+            break
+        limit += 1
+    return limit
+
+
+def room_below(limit: int, is_open: Collection[int]) -> int:
+    """How many more can be opened under a limit."""
+    return limit - sum(number < limit for number in is_open)
+
+
+def _limit(process: MarkedProcess) -> int:
+    """The soft limit; -1 where there is none, or no such process."""
+    try:
+        return resource.prlimit(process.pid, resource.RLIMIT_NOFILE)[0]
+    except (ProcessLookupError, PermissionError):
+        return -1
+
+
+def _open(process: MarkedProcess) -> tuple[int, ...]:
+    """The numbers of the files and connections that it has open; none where it is gone."""
+    try:
+        return tuple(map(int, os.listdir(f"/proc/{process.pid}/fd")))  # noqa: PTH208  # thousands of names
+    except OSError:
+        return ()
+
+
+def _give(member: Held, process: MarkedProcess, before: Mapping[str, _Before], more: int | None) -> None:
+    """Its limit under the condition; its own again where ``more`` is None. Raises OSError."""
+    with contextlib.suppress(ProcessLookupError):
+        soft, hard = resource.prlimit(process.pid, resource.RLIMIT_NOFILE)
+        known = before.get(process.identity)
+        limit = known.usual if known else min(_numbers(member, _USUAL)) if soft in _ours(member) else soft
+        if known and more is not None and (lower := limit_for(more, known.open)) < known.usual:
+            (member.notes / _SET / str(lower)).mkdir(parents=True, exist_ok=True)
+            limit = lower
+        if limit != soft:
+            resource.prlimit(process.pid, resource.RLIMIT_NOFILE, (limit, hard))
+
+
+def _is_limited(process: MarkedProcess, limit: int, before: Mapping[str, _Before], ours: Collection[int]) -> bool:
+    known = before.get(process.identity)
+    return limit < known.usual if known else limit in ours
+
+
+def _ours(member: Held) -> frozenset[int]:
+    """Limits that were set by us: who has one and is not known has inherited it."""
+    return _numbers(member, _SET) - _numbers(member, _USUAL)
+
+
+def _numbers(member: Held, note: str) -> frozenset[int]:
+    folder = member.notes / note
+    return frozenset(int(file.name) for file in folder.iterdir()) if folder.exists() else frozenset()
+
+
+def _noted(member: Held) -> dict[str, _Before]:
+    """By identity."""
+    try:
+        return decode((member.notes / _BEFORE).read_bytes(), dict[str, _Before])
+    except FileNotFoundError:
+        return {}
+
+
+def _note(member: Held) -> dict[str, _Before]:
+    """With those that are new. One that was started under the limit has room for what the largest had when that came."""
+    noted, ours = _noted(member), _ours(member)
+    largest = tuple(range(max((len(one.open) for one in noted.values()), default=0)))
+    new = {process: limit for process in member.processes if process.identity not in noted and (limit := _limit(process)) >= 0}
+    if not new:
+        return noted
+    if not _numbers(member, _USUAL):
+        (member.notes / _USUAL / str(next(iter(new.values())))).mkdir(parents=True)
+    for process, limit in new.items():
+        usual = min(_numbers(member, _USUAL)) if limit in ours else limit
+        noted[process.identity] = _Before(usual=usual, open=largest or _open(process))
+    write_durably(member.notes / _BEFORE, encode(noted))
+    return noted

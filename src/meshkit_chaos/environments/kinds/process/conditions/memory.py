@@ -1,0 +1,100 @@
+"""Little memory: a limit for all processes of the member together, at which the kernel takes back what it can, then kills.
+
+What a process had before it came into the group is counted where it was. So the limit there is what the member may use in all,
+less what is not counted: the same for the process that was hit and for one that is started in its place.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Final
+
+from meshkit_chaos.environments.kinds.process.conditions.groups import (
+    GroupTree,
+    Limits,
+    MemberGroup,
+    figures_in,
+    lacking_in,
+    number_in,
+    processes_in,
+)
+from meshkit_chaos.environments.kinds.process.conditions.holder import Held
+from meshkit_chaos.faults import Condition, MemoryLimit
+
+_PROC: Final = Path("/proc")
+_IN_ALL: Final = "in-all"
+_LEAST: Final = 2**16
+_NO_LIMIT: Final[Limits] = {1: {"memory.limit_in_bytes": "-1"}, 2: {"memory.max": "max", "memory.swap.max": "max"}}
+
+
+class MemoryLimits:
+    """Holds ``MemoryLimit``."""
+
+    def __init__(self, tree: GroupTree | None = None, proc: Path = _PROC) -> None:
+        self._tree, self._proc = tree or GroupTree(), proc
+
+    def lacking(self) -> str:
+        return lacking_in(self._tree, "memory")
+
+    def variables(self, member: Held) -> Mapping[str, str]:
+        del member
+        return {}
+
+    async def apply(self, member: Held, conditions: Sequence[Condition]) -> None:
+        limits = [one for one in conditions if isinstance(one, MemoryLimit)]
+        group, noted = MemberGroup(member, "memory"), member.notes / _IN_ALL
+        if not limits:
+            noted.unlink(missing_ok=True)
+            group.leave(_NO_LIMIT)
+            return
+        used = self._used(member)
+        if not noted.exists():
+            noted.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
+            noted.write_text(str(used), encoding="ascii")
+        before = number_in(noted)
+        in_all = before + min(round(one.more + one.growth * before) for one in limits)
+        text = str(max(_LEAST, in_all - max(0, used - _counted(group.folder))))
+        group.enter(
+            self._tree,
+            {
+                1: {"memory.swappiness": "0", "memory.limit_in_bytes": text},
+                2: {"memory.swap.max": "0", "memory.max": text},
+            },
+        )
+
+    async def look(self, member: Held) -> Mapping[str, float] | None:
+        folder = MemberGroup(member, "memory").folder
+        if folder is None or not (member.notes / _IN_ALL).exists():
+            return None
+        second, inside = (folder / "memory.max").exists(), processes_in(folder)
+        events = figures_in(folder / ("memory.events" if second else "memory.oom_control"))
+        return {
+            "bytes more at most": float(number_in(folder / ("memory.max" if second else "memory.limit_in_bytes"))),
+            "times at the limit": float(events.get("max", 0) if second else number_in(folder / "memory.failcnt")),
+            "processes killed": float(events.get("oom_kill", 0)),
+            "processes outside": float(sum(process.pid not in inside for process in member.processes)),
+        }
+
+    def end(self, member: Held) -> Sequence[str]:
+        left = MemberGroup(member, "memory").remove()
+        return [left] if left else []
+
+    def _used(self, member: Held) -> int:
+        """What the member's processes have for themselves, in bytes."""
+        files = (self._proc / str(process.pid) / "status" for process in member.processes)
+        return sum(1024 * _kilobytes(file, "RssAnon:") for file in files)
+
+
+def _kilobytes(status: Path, name: str) -> int:
+    try:
+        lines = status.read_text(encoding="utf-8", errors="replace").splitlines()
+    except OSError:
+        return 0
+    return next((int(line.split()[1]) for line in lines if line.startswith(name)), 0)
+
+
+def _counted(folder: Path | None) -> int:
+    """What of it the group has counted."""
+    found = figures_in(folder / "memory.stat") if folder is not None else {}
+    return found.get("anon", found.get("rss", 0))

@@ -1,0 +1,48 @@
+"""Whether this machine can put members under what a plan asks for: told before anything is deployed."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from meshkit_chaos.environments.kinds.process.conditions.disconnecting import cannot_disconnect
+from meshkit_chaos.environments.kinds.process.conditions.table import lacking
+from meshkit_chaos.environments.kinds.process.users import has_capability, others_in
+from meshkit_chaos.faults import CATALOGUE, CONDITION_NAMES
+from meshkit_chaos.plan import InjectNode, Plan
+from meshkit_chaos.scenario.model import Target
+
+_SYS_RESOURCE: Final = 24
+
+
+def lacking_for(plan: Plan) -> Iterator[str]:
+    """Each fault that local processes on this machine cannot be put under, with the reason."""
+    from meshkit_chaos.environments.kinds.process.clocks.deaf import unmoved  # noqa: PLC0415  # the watchdog never resolves
+
+    if plan.environment.disk and (reason := lacking("fill-disk")):
+        yield f"members with disks of their own (`disk`) are not possible on this machine: {reason}"
+    for node in plan.nodes:
+        if isinstance(node, InjectNode) and "move-clock" in CATALOGUE[node.step.fault].pulls:
+            yield from unmoved(plan.environment, node.step.target.names)
+        if isinstance(node, InjectNode) and "limit-descriptors" in CATALOGUE[node.step.fault].pulls:
+            yield from _limits_of_others(plan, node.step.target)
+    reconnecting = [
+        node for node in plan.nodes if isinstance(node, InjectNode) and node.step.parameters.get("reconnect") is True
+    ]
+    if reconnecting and (reason := cannot_disconnect()):
+        yield f"`reconnect: true` is not possible on this machine: {reason}"
+    for kind in dict.fromkeys(node.step.fault for node in plan.nodes if isinstance(node, InjectNode)):
+        for name in CONDITION_NAMES:
+            if name in CATALOGUE[kind].pulls and (reason := lacking(name)):
+                yield f"the fault {kind} is not possible on this machine: {reason}"
+
+
+def _limits_of_others(plan: Plan, target: Target) -> Iterator[str]:
+    """The kernel lets only a whole root change what another user's processes may have."""
+    if has_capability(_SYS_RESOURCE):
+        return
+    members = target.names or plan.capabilities.members
+    hit = others_in(plan.environment) & {*(members if target.dependency is None else (target.dependency,))}
+    if hit:
+        names = ", ".join(sorted(hit))
+        yield f"the limits of {names}, who run as another user, cannot be changed here: this root lacks CAP_SYS_RESOURCE"

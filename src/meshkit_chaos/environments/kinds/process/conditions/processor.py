@@ -1,0 +1,99 @@
+"""Little time on the processor: a quota for all processes of the member together, and what they truly got under it."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Final
+
+from meshkit_chaos.clock import SystemClock
+from meshkit_chaos.environments.kinds.process.conditions.groups import (
+    GroupTree,
+    Limits,
+    MemberGroup,
+    figures_in,
+    lacking_in,
+    number_in,
+    processes_in,
+)
+from meshkit_chaos.environments.kinds.process.conditions.holder import Held
+from meshkit_chaos.faults import Condition, CpuLimit
+
+_PERIOD_US: Final = 100_000
+_NO_LIMIT: Final[Limits] = {1: {"cpu.cfs_quota_us": "-1"}, 2: {"cpu.max": f"max {_PERIOD_US}"}}
+_NOTHING: Final[Limits] = {1: {}, 2: {}}
+_SINCE: Final = "since"
+
+
+class CpuLimits:
+    """Holds ``CpuLimit``. Version 1 of control groups limits in one tree and counts in another one."""
+
+    def __init__(self, tree: GroupTree | None = None) -> None:
+        self._tree = tree or GroupTree()
+
+    def lacking(self) -> str:
+        return lacking_in(self._tree, "cpu", *(("cpuacct",) if self._tree.is_first("cpu") else ()))
+
+    def variables(self, member: Held) -> Mapping[str, str]:
+        del member
+        return {}
+
+    async def apply(self, member: Held, conditions: Sequence[Condition]) -> None:
+        group, counted = MemberGroup(member, "cpu"), MemberGroup(member, "cpuacct")
+        share = min((one.share for one in conditions if isinstance(one, CpuLimit)), default=None)
+        if share is None:
+            (member.notes / _SINCE).unlink(missing_ok=True)
+            group.leave(_NO_LIMIT)
+            counted.leave(_NOTHING)
+            return
+        quota = round(share * _PERIOD_US)
+        limits = {"cpu.cfs_period_us": str(_PERIOD_US), "cpu.cfs_quota_us": str(quota)}
+        folder = group.enter(self._tree, {1: limits, 2: {"cpu.max": f"{quota} {_PERIOD_US}"}})
+        if not (folder / "cpu.max").exists():
+            counted.enter(self._tree, _NOTHING)
+        if _since(member)[0] != quota:
+            noted = (quota, SystemClock().monotonic_ns(), _used_ns(folder, counted.folder), _held_back(folder))
+            (member.notes / _SINCE).write_text(" ".join(map(str, noted)), encoding="ascii")
+
+    async def look(self, member: Held) -> Mapping[str, float] | None:
+        group, counted = MemberGroup(member, "cpu").folder, MemberGroup(member, "cpuacct").folder
+        if group is None or (quota := _quota(group)) is None:
+            return None
+        inside = processes_in(group)
+        _, began, used, held_back = _since(member)
+        seconds = (SystemClock().monotonic_ns() - began) / 1e9
+        return {
+            "share at most": quota / _PERIOD_US,
+            "share": (_used_ns(group, counted) - used) / 1e9 / seconds,
+            "seconds": seconds,
+            "times held back": float(_held_back(group) - held_back),
+            "processes outside": float(sum(process.pid not in inside for process in member.processes)),
+        }
+
+    def end(self, member: Held) -> Sequence[str]:
+        return [left for controller in ("cpu", "cpuacct") if (left := MemberGroup(member, controller).remove())]
+
+
+def _quota(group: Path) -> int | None:
+    """Microseconds in each period; None where there is no limit."""
+    quota = number_in(group / "cpu.max") or number_in(group / "cpu.cfs_quota_us")
+    return quota if quota > 0 else None
+
+
+def _used_ns(group: Path, counted: Path | None) -> int:
+    if counted is not None:
+        return number_in(counted / "cpuacct.usage")
+    return figures_in(group / "cpu.stat").get("usage_usec", 0) * 1000
+
+
+def _held_back(group: Path) -> int:
+    return figures_in(group / "cpu.stat").get("nr_throttled", 0)
+
+
+def _since(member: Held) -> tuple[int, int, int, int]:
+    """The quota, when it was set, and what was used and held back until then. Zeros where it was not noted."""
+    try:
+        quota, began, used, held_back = map(int, (member.notes / _SINCE).read_text(encoding="ascii").split())
+    except (OSError, ValueError):
+        return 0, 0, 0, 0
+    return quota, began, used, held_back

@@ -1,0 +1,111 @@
+"""A slow disk: what the member's processes may read and write there in a second, and what the disk truly did meanwhile.
+
+The disk is the member's own, so all that it does is done for the member, and its own counters tell how much that was.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Final
+
+from meshkit_chaos.clock import SystemClock
+from meshkit_chaos.environments.kinds.process.conditions.groups import (
+    GroupTree,
+    Limits,
+    MemberGroup,
+    lacking_in,
+    processes_in,
+    words_in,
+)
+from meshkit_chaos.environments.kinds.process.conditions.holder import Held
+from meshkit_chaos.environments.kinds.process.own_disk import has_disk, lacking_for_disks
+from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.faults import Condition, IoLimit
+
+_DEVICES: Final = Path("/sys/dev/block")
+_SECTOR: Final = 512
+_SINCE: Final = "since"
+
+
+class SlowDisks:
+    """Holds ``IoLimit``."""
+
+    def __init__(self, tree: GroupTree | None = None) -> None:
+        self._tree = tree or GroupTree()
+
+    def lacking(self) -> str:
+        return lacking_for_disks() or lacking_in(self._tree, "blkio" if self._tree.is_first("blkio") else "io")
+
+    def variables(self, member: Held) -> Mapping[str, str]:
+        del member
+        return {}
+
+    async def apply(self, member: Held, conditions: Sequence[Condition]) -> None:
+        limits = [one for one in conditions if isinstance(one, IoLimit)]
+        group = self._group(member)
+        if not limits:
+            (member.notes / _SINCE).unlink(missing_ok=True)
+            group.leave(_written(_device(member), 0, 0))
+            return
+        folder = Path(member.spec.folder)
+        if not has_disk(folder):
+            raise EnvironmentProblem(f"{member.spec.name} has no disk of its own, and another one is not slowed")
+        size = min((one.size for one in limits if one.size), default=0)
+        operations = min((one.operations for one in limits if one.operations), default=0)
+        group.enter(self._tree, _written(_device(member), size, operations))
+        if _since(member)[:2] != (size, operations):
+            noted = (size, operations, SystemClock().monotonic_ns(), *_done(_device(member)))
+            (member.notes / _SINCE).write_text(" ".join(map(str, noted)), encoding="ascii")
+
+    async def look(self, member: Held) -> Mapping[str, float] | None:
+        group = self._group(member).folder
+        size, operations, began, *before = _since(member)
+        if group is None or not began:
+            return None
+        seconds = (SystemClock().monotonic_ns() - began) / 1e9
+        read, written, reads, writes = (now - then for now, then in zip(_done(_device(member)), before, strict=True))
+        inside = processes_in(group)
+        return {
+            "bytes at most": float(size),
+            "operations at most": float(operations),
+            "bytes": max(read, written) / seconds,
+            "operations": max(reads, writes) / seconds,
+            "seconds": seconds,
+            "processes outside": float(sum(process.pid not in inside for process in member.processes)),
+        }
+
+    def end(self, member: Held) -> Sequence[str]:
+        left = self._group(member).remove()
+        return [left] if left else []
+
+    def _group(self, member: Held) -> MemberGroup:
+        return MemberGroup(member, "blkio" if self._tree.is_first("blkio") else "io")
+
+
+def _device(member: Held) -> str:
+    number = Path(member.spec.folder).stat().st_dev
+    return f"{os.major(number)}:{os.minor(number)}"
+
+
+def _written(device: str, size: int, operations: int) -> Limits:
+    """0 is no limit."""
+    first = {f"blkio.throttle.{way}_bps_device": f"{device} {size}" for way in ("read", "write")}
+    first |= {f"blkio.throttle.{way}_iops_device": f"{device} {operations}" for way in ("read", "write")}
+    amount, often = size or "max", operations or "max"
+    return {1: first, 2: {"io.max": f"{device} rbps={amount} wbps={amount} riops={often} wiops={often}"}}
+
+
+def _done(device: str) -> tuple[int, int, int, int]:
+    """Bytes read and written, reads and writes, since the disk is there."""
+    words = words_in(_DEVICES / device / "stat")
+    if len(words) < 7:
+        return 0, 0, 0, 0
+    return int(words[2]) * _SECTOR, int(words[6]) * _SECTOR, int(words[0]), int(words[4])
+
+
+def _since(member: Held) -> tuple[int, ...]:
+    """The limits, when they were set, and what the disk had done until then. Zeros where it was not noted."""
+    found = tuple(map(int, words_in(member.notes / _SINCE)))
+    return found if len(found) == 7 else (0,) * 7

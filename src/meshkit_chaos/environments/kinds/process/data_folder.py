@@ -1,0 +1,128 @@
+"""The folder in which members of a deployed environment keep their data: made once, removed by whoever knows its marker.
+
+Takes its path and the environment's marker. Refuses to make one where something is, and to remove one that another made. Either
+can be broken off by a kill at any instant; the next removal still knows what is left for what it is, and finishes.
+"""
+
+from __future__ import annotations
+
+import errno
+import os
+import shutil
+import stat
+from collections.abc import Mapping
+from pathlib import Path
+from typing import BinaryIO, Final
+
+from meshkit_chaos.environments.kinds.process.own_disk import has_disk, let_go_of_disks, make_disk
+from meshkit_chaos.errors import CannotRun
+
+Owner = tuple[int, int]
+"""User and group."""
+_MARK_FILE: Final = ".meshkit-chaos-marker"
+
+
+def make_data(data: Path, marker: str) -> None:
+    """Raises CannotRun where it cannot be made."""
+    try:
+        data.mkdir(mode=0o700)
+        (data / _MARK_FILE).write_text(marker, encoding="ascii")
+    except OSError as error:
+        hint = "make room there, or name a folder that you may write to: TMPDIR=/path"
+        raise CannotRun(f"the data folder {data} cannot be made: {error.strerror}", hint=hint) from error
+
+
+def make_member_folder(folder: Path, files: Mapping[str, str], *, disk: int = 0, owner: Owner | None = None) -> None:
+    """Make one member's folder with its files, by their paths below it. One that was there before finds all as it left it.
+
+    ``disk``: it is on a file system of its own, of so many bytes. ``owner``: whose it all is, where that is another user.
+    """
+    if has_disk(folder) if disk else folder.exists():
+        return
+    if disk:
+        make_disk(folder, disk)
+    else:
+        folder.mkdir(mode=0o700)
+    _write(folder, files)
+    _hand_over(folder, owner)
+
+
+def renew_member_folder(folder: Path, files: Mapping[str, str], *, keep: str, owner: Owner | None = None) -> None:
+    """Forget all that the member wrote, but for the file named ``keep``: it is as one that never ran. Raises OSError."""
+    folder.mkdir(mode=0o700, exist_ok=True)
+    for entry in list(folder.iterdir()):
+        if entry.name != keep:
+            shutil.rmtree(entry) if entry.is_dir() and not entry.is_symlink() else entry.unlink()
+    _write(folder, files)
+    _hand_over(folder, owner)
+
+
+def open_log(path: Path, *, owner: Owner | None = None) -> BinaryIO:
+    """To add to it. In a folder that is another user's, what that one put in its place is not written to. Raises OSError."""
+    if owner is None:
+        return path.open("ab")
+    flags = os.O_WRONLY | os.O_APPEND | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
+    try:
+        descriptor = os.open(path, flags | os.O_CREAT | os.O_EXCL, 0o600)
+        os.fchown(descriptor, *owner)
+    except FileExistsError:
+        descriptor = os.open(path, flags)
+    found = os.fstat(descriptor)
+    if not stat.S_ISREG(found.st_mode) or found.st_nlink != 1 or found.st_uid != owner[0]:
+        os.close(descriptor)
+        raise OSError(errno.EPERM, f"{path} is no log of its own any more")
+    os.set_blocking(descriptor, True)
+    return os.fdopen(descriptor, "ab")
+
+
+def _hand_over(folder: Path, owner: Owner | None) -> None:
+    """All that is in it belongs to its user, who may pass through the folder above."""
+    if owner is None:
+        return
+    for parent in _up_to_data(folder):
+        parent.chmod(0o711)
+    for place, _, names in os.walk(folder, topdown=False):
+        for name in names:
+            os.chown(Path(place) / name, *owner, follow_symlinks=False)
+        os.chown(place, *owner, follow_symlinks=False)
+
+
+def _up_to_data(folder: Path) -> tuple[Path, ...]:
+    """The folders above it that are the environment's own."""
+    above = folder.parents[:2]
+    ours = next((number for number, parent in enumerate(above, start=1) if (parent / _MARK_FILE).is_file()), 0)
+    return tuple(above[:ours])
+
+
+def _write(folder: Path, files: Mapping[str, str]) -> None:
+    for name, text in files.items():
+        path = folder / name
+        path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
+        path.touch(mode=0o600)
+        path.write_text(text, encoding="utf-8")
+
+
+def remove_data(data: Path, marker: str) -> tuple[str, ...]:
+    """Remove it with all that is in it, its mark last; what is left, in words."""
+    mark = data / _MARK_FILE
+    try:
+        if data.is_symlink() or not _made(data, marker):
+            return (f"the data folder {data} does not bear the marker {marker}",)
+        let_go_of_disks(data)
+        for entry in list(data.iterdir()):
+            if entry != mark:
+                shutil.rmtree(entry) if entry.is_dir() and not entry.is_symlink() else entry.unlink()
+        mark.unlink(missing_ok=True)
+        data.rmdir()
+    except FileNotFoundError:
+        return () if not data.exists() else (f"the data folder {data} was changed while it was removed",)
+    except OSError as error:
+        return (f"the data folder {data} cannot be removed: {error.strerror}",)
+    return ()
+
+
+def _made(data: Path, marker: str) -> bool:
+    """Whether it was made under this marker. Where making or removing was killed, at most an empty mark is left."""
+    mark = data / _MARK_FILE
+    text = mark.read_text(encoding="ascii", errors="replace") if mark.is_file() else ""
+    return text == marker or (not text and all(entry == mark for entry in data.iterdir()))

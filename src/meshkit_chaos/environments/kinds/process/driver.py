@@ -1,0 +1,81 @@
+"""How local processes are deployed, opened and swept away, and what they need of this machine."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator
+from pathlib import Path
+from typing import Final
+
+from meshkit_chaos.environments.kinds.driver import Driver, EnvironmentRequest, StandingEnvironment
+from meshkit_chaos.environments.kinds.process.conditions import lacking_for
+from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
+from meshkit_chaos.environments.logs import collect_logs
+from meshkit_chaos.environments.processes import DATA_PREFIX, find_marked, kill_all
+from meshkit_chaos.environments.protocol import Environment
+from meshkit_chaos.environments.state import EnvironmentState
+from meshkit_chaos.errors import CannotRun
+from meshkit_chaos.journal.events import LogCollected, ProblemNoted
+from meshkit_chaos.network.needs import refuse_where_impossible
+from meshkit_chaos.plan import Plan
+from meshkit_chaos.scenario.environment import EnvironmentDescription
+
+_KILL_WITHIN_S: Final = 2.0
+
+
+class ProcessDriver(Driver):
+    """Members are found by the marker in their process environment, so they can be ended without any state."""
+
+    local = True
+
+    def planned(self, request: EnvironmentRequest) -> StandingEnvironment:
+        return ProcessEnvironment.planned(
+            request.folder,
+            request.description,
+            environment_id=request.id,
+            marker=request.marker,
+            given=request.given,
+            may_run=request.may_run,
+        )
+
+    def open(self, state: EnvironmentState, folder: Path) -> StandingEnvironment:
+        return ProcessEnvironment.of(state)
+
+    def halt(self, marker: str) -> None:
+        kill_all(marker, within_s=_KILL_WITHIN_S)
+
+    async def sweep(self, description: EnvironmentDescription, *, marker: str, data: str) -> tuple[str, ...]:
+        """A folder that the journal names is removed only if its name bears the marker."""
+        if Path(data).name != f"{DATA_PREFIX}{marker}":
+            return tuple(f"process {one.pid} ({one.member}) is still there" for one in find_marked(marker))
+        environment = ProcessEnvironment(marker=marker, data=data, description=description)
+        left = await environment.teardown()
+        await environment.close()
+        return left
+
+    async def collect_logs(self, environment: StandingEnvironment, into: Path) -> list[LogCollected | ProblemNoted]:
+        return collect_logs(environment.state, into, redactor=environment.secrets.redactor)
+
+    def refuse_impossible(self, description: EnvironmentDescription) -> None:
+        if description.network is not None:
+            refuse_where_impossible(description.network)
+
+    def obstacles(self, description: EnvironmentDescription) -> Iterator[str]:
+        """Only netem is tried: it is the one backend that many kernels do not have."""
+        if description.network is not None and description.network.backend == "netem":
+            try:
+                self.refuse_impossible(description)
+            except CannotRun as error:
+                yield f"the network of {description.name} is not possible on this machine: {error.message}"
+
+    def lacking(self, plan: Plan) -> Iterable[str]:
+        return lacking_for(plan)
+
+    def needs_own_client(self, description: EnvironmentDescription) -> bool:
+        """Addresses of their own network mean nothing to this machine, and it does not trust the run's certificates."""
+        return description.network is not None or (description.certificates is not None and description.tls is None)
+
+    def pid_finder(self, environment: Environment) -> Callable[[], list[int]]:
+        return lambda: [one.pid for one in find_marked(environment.marker)]
+
+
+DRIVER: Final = ProcessDriver()

@@ -1,0 +1,129 @@
+"""The processes of an environment's members: which of them run, signals to them, and their end.
+
+Takes what members were started as; looks at what is there, found by its marker, whoever started it. Refuses, with
+EnvironmentProblem, a member that runs and may not be looked into.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import signal
+import subprocess
+from collections.abc import Iterable, Mapping
+from typing import Final
+
+from meshkit_chaos.environments import processes
+from meshkit_chaos.environments.kinds.process.stopping import ask_all, stop
+from meshkit_chaos.environments.processes import MarkedProcess, obeyed
+from meshkit_chaos.environments.secrets import Secrets
+from meshkit_chaos.environments.state import MemberSpec
+from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.slo import Duration
+
+_SIGNAL_WITHIN_S: Final = 2.0
+_PART_WITHIN_S: Final = 1.0
+"""What a mesh that is taken down has to end by itself: time to let go of what lies outside its data folder."""
+
+
+class MemberProcesses:
+    """``specs``: the members, by name. ``spawned``: the newest child of ours for each, where we started it."""
+
+    def __init__(self, *, marker: str, data: str, secrets: Secrets) -> None:
+        self.specs: Mapping[str, MemberSpec] = {}
+        self.spawned: dict[str, subprocess.Popen[bytes]] = {}
+        self._marker, self._data, self._secrets = marker, data, secrets
+        self._children: dict[int, subprocess.Popen[bytes]] = {}
+
+    def add(self, child: subprocess.Popen[bytes], *, member: str = "") -> None:
+        """A process that we started; for a member, or to serve them all."""
+        self._children[child.pid] = child
+        if member:
+            self.spawned[member] = child
+
+    def running(self) -> dict[str, tuple[MarkedProcess, ...]]:
+        """By member, the main process first."""
+        for child in self._children.values():
+            child.poll()
+        found: dict[str, tuple[MarkedProcess, ...]] = {}
+        for process in processes.find_marked(self._marker):
+            found[process.member] = (*found.get(process.member, ()), process)
+        return found
+
+    def ended(self, member: str) -> bool:
+        """A child of ours has when it says so: just after exec its environment cannot be read, marker and all."""
+        spawned = self.spawned.get(member)
+        return (spawned is None or spawned.poll() is not None) and member not in self.running()
+
+    async def signal(self, member: str, number: signal.Signals) -> None:
+        """Signal all processes of a member and wait until the effect can be seen."""
+        waited = 0.0
+        while True:
+            found = self.running().get(member, ())
+            pending = [process for process in found if not obeyed(process, number)]
+            if not pending:
+                if not found:
+                    self.refuse_hidden([member])
+                return
+            for process in pending:
+                processes.send(process, number)
+            if waited > _SIGNAL_WITHIN_S:
+                raise EnvironmentProblem(f"member {member} did not obey {number.name} within {_SIGNAL_WITHIN_S} s")
+            await asyncio.sleep(0.002)
+            waited += 0.002
+
+    async def stop(self, member: str, *, within: Duration) -> None:
+        """Ask it to end, and wait until it has."""
+        await stop(member, lambda: self.running().get(member, ()), within=within)
+        self.refuse_hidden([member])
+
+    async def end(self, member: str, *, within: Duration) -> None:
+        """Ask it to end, and kill it where it does not."""
+        with contextlib.suppress(EnvironmentProblem):
+            await stop(member, lambda: self.running().get(member, ()), within=within)
+        await self.signal(member, signal.SIGKILL)
+
+    def refuse_hidden(self, names: Iterable[str]) -> None:
+        """Raises EnvironmentProblem for a member that could neither be observed nor be found again when its runner is dead."""
+        for process in self._hidden(names):
+            raise EnvironmentProblem(
+                f"member {process.member} runs (pid {process.pid}) and this user may not look into it, so that nothing can be "
+                "told of its state and it could not be found again to be undone",
+                hint="start it in the foreground, dumpable (see PR_SET_DUMPABLE), without setuid or capabilities of its own",
+            )
+
+    def end_all(self) -> tuple[str, ...]:
+        """Ask the members, then kill whatever bears the marker; what is left, in words."""
+        ask_all(self._askable(), lambda: bool(self._askable()), within_s=_PART_WITHIN_S)
+        left = processes.kill_all(self._marker, within_s=_SIGNAL_WITHIN_S)
+        for child in self._children.values():
+            with contextlib.suppress(subprocess.TimeoutExpired):
+                child.wait(timeout=0.2)
+        hidden = processes.kill_these(self._hidden(self.specs), within_s=_SIGNAL_WITHIN_S)
+        return tuple(f"process {process.pid} ({process.member}) is still there" for process in (*left, *hidden))
+
+    def let_go(self) -> None:
+        """They may outlive us: that is no reason for a complaint."""
+        for child in self._children.values():
+            child.poll()
+            child.returncode = child.returncode if child.returncode is not None else 0
+
+    def _askable(self) -> list[MarkedProcess]:
+        """The main processes that can hear a signal: one that is frozen cannot."""
+        return [found[0] for name, found in self.running().items() if name in self.specs and not found[0].stopped]
+
+    def _hidden(self, names: Iterable[str]) -> tuple[MarkedProcess, ...]:
+        """Those members among them whose processes run and may not be looked into."""
+        specs = {name: self.specs[name] for name in names if name in self.specs}
+        if not specs:
+            return ()
+        children = {child.pid: name for name, child in self.spawned.items() if name in specs and child.poll() is None}
+        words = {name: self._words(spec) for name, spec in specs.items()}
+        return processes.find_hidden(words, data=self._data, children=children)
+
+    def _words(self, spec: MemberSpec) -> tuple[str, ...]:
+        """As it was started; as far as can be told, where a secret is not there any more."""
+        try:
+            return tuple(self._secrets.reveal(text) for text in spec.argv)
+        except EnvironmentProblem:
+            return spec.argv

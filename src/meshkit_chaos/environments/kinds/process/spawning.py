@@ -1,0 +1,113 @@
+"""Start a member's process under its marker, and tell of one what can be seen of it.
+
+Takes a member's spec and how it gets to where it runs; gives the process. Raises EnvironmentProblem where it cannot be started.
+"""
+
+from __future__ import annotations
+
+import os
+import subprocess
+from collections.abc import Mapping
+from pathlib import Path
+
+from meshkit_chaos.environments import processes
+from meshkit_chaos.environments.kinds.process.data_folder import make_member_folder, open_log
+from meshkit_chaos.environments.kinds.process.own_binaries import opened_program
+from meshkit_chaos.environments.kinds.process.users import barred, other_account
+from meshkit_chaos.environments.processes import MarkedProcess
+from meshkit_chaos.environments.secrets import Redactor, Secrets
+from meshkit_chaos.environments.state import MemberSpec
+from meshkit_chaos.errors import CannotRun, EnvironmentProblem
+from meshkit_chaos.faults import Membership, MemberState, PacketCounts
+from meshkit_chaos.journal.binaries import BinaryFacts
+from meshkit_chaos.journal.events import MemberUp
+from meshkit_chaos.network.lab import Way
+
+
+def marks(marker: str, member: str) -> dict[str, str]:
+    """The environment variables by which a process is found again."""
+    return {processes.MARKER_VARIABLE: marker, processes.MEMBER_VARIABLE: member}
+
+
+def spawn(
+    spec: MemberSpec, *, marker: str, secrets: Secrets, binaries: Mapping[str, BinaryFacts], way: Way
+) -> subprocess.Popen[bytes]:
+    """Start it in its own folder and session, its output in its log. On a way in, the program stands after the way's words."""
+    folder, account = Path(spec.folder), other_account(spec.user)
+    owner = account.owner if account is not None else None
+    files = {name: secrets.reveal(text) for name, text in spec.files.items()}
+    try:
+        make_member_folder(folder, files, disk=spec.disk, owner=owner)
+    except OSError as error:
+        hint = "make room there, or name a folder that you may write to: TMPDIR=/path"
+        raise CannotRun(f"the folder of member {spec.name}, {folder}, cannot be made: {error.strerror}", hint=hint) from error
+    try:
+        with open_log(Path(spec.log), owner=owner) as log, opened_program(spec, binaries) as program:
+            argv = [secrets.reveal(text) for text in spec.argv]
+            if account is not None:
+                for descriptor in program.descriptors:  # a copy of ours, in a folder that only we may enter
+                    os.fchmod(descriptor, 0o555)
+            before = way.become(account.ids) if account is not None else way.words
+            switched = account if not way.words else None
+            return subprocess.Popen(
+                [*before, program.path or argv[0], *argv] if way.words else argv,
+                env={**{name: secrets.reveal(text) for name, text in spec.env.items()}, **marks(marker, spec.name)},
+                cwd=folder,
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
+                start_new_session=True,
+                executable=None if way.words else program.path,
+                pass_fds=(*program.descriptors, *way.descriptors),
+                user=switched.uid if switched is not None else None,
+                group=switched.gid if switched is not None else None,
+                extra_groups=switched.groups if switched is not None else None,
+            )
+    except OSError as error:
+        hint = barred(account, Path(spec.argv[0])) if account is not None else ""
+        raise EnvironmentProblem(
+            f"member {spec.name} cannot be started ({spec.argv[0]}): {error.strerror}", hint=hint
+        ) from error
+
+
+def state_of(
+    found: tuple[MarkedProcess, ...] | None, layers: Mapping[str, PacketCounts], membership: Membership = ""
+) -> MemberState:
+    """``layers``: those in force on what the member sends, which a dead member has too."""
+    names, counts = tuple(sorted(layers)), dict(layers)
+    if not found:
+        return MemberState(up=False, paused=False, layers=names, counts=counts, membership=membership)
+    main = found[0]
+    return MemberState(
+        up=True,
+        paused=main.stopped,
+        identity=main.identity,
+        binary_digest=processes.binary_digest(main.pid),
+        configuration_digest=processes.configuration_digest(main.pid),
+        layers=names,
+        counts=counts,
+        membership=membership,
+    )
+
+
+def up_of(spec: MemberSpec, found: tuple[MarkedProcess, ...] | None, binaries: Mapping[str, BinaryFacts]) -> MemberUp:
+    """As a record tells of it once the mesh is deployed."""
+    return MemberUp(
+        name=spec.name,
+        pid=found[0].pid if found else 0,
+        binary=Path(spec.argv[0]).name,
+        binary_digest=processes.binary_digest(found[0].pid) if found else "",
+        configuration_digest=processes.configuration_digest(found[0].pid) if found else "",
+        metrics=spec.metrics,
+        executable=binaries.get(spec.binary),
+        dependency=spec.dependency,
+    )
+
+
+def log_tail(spec: MemberSpec, redactor: Redactor) -> str:
+    """A member's last words, without secrets."""
+    try:
+        lines = redactor.data(Path(spec.log).read_bytes())[-2000:].decode(errors="replace").strip().splitlines()
+    except OSError:
+        return ""
+    return f"its last words: {lines[-1][:300]}" if lines else "it wrote nothing"

@@ -1,0 +1,1 @@
+"""A mesh that exists only in virtual time: its levers, and how it is opened."""

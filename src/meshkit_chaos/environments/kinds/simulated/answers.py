@@ -1,0 +1,55 @@
+"""What members of the simulated mesh say over HTTP: as etcd does, so that the same documents serve both."""
+
+from __future__ import annotations
+
+import json
+from functools import lru_cache
+from typing import TYPE_CHECKING, Final
+
+import httpx2
+
+if TYPE_CHECKING:
+    from meshkit_chaos.environments.kinds.simulated.mesh import Mesh, SimulatedMember
+
+PUT: Final = "/v3/kv/put"
+
+
+def answered(mesh: Mesh, member: SimulatedMember, path: str) -> httpx2.Response:
+    """What a member that can say anything says at a path."""
+    return response_of(*_answer(mesh, member, path))
+
+
+@lru_cache(maxsize=1024)
+def response_of(status: int, kind: str, content: bytes) -> httpx2.Response:
+    """Members say the same few things again and again."""
+    return httpx2.Response(status, headers={"content-type": kind} if kind else {}, content=content)
+
+
+def _answer(mesh: Mesh, member: SimulatedMember, path: str) -> tuple[int, str, bytes]:
+    """The status, the kind of the content where it is told, and the content."""
+    led = mesh.leader is not None
+    match path:
+        case "/metrics":
+            return 200, "text/plain; version=0.0.4", _metrics(mesh, member).encode()
+        case "/health":
+            return (200 if led else 503), "", json.dumps({"health": "true" if led else "false"}).encode()
+        case "/v3/maintenance/status":
+            leader = str(mesh.members[mesh.leader].number) if mesh.leader is not None else "0"
+            return 200, "", json.dumps({"header": {"member_id": str(member.number)}, "leader": leader}).encode()
+        case "/v3/kv/put" if mesh.serves:
+            return 200, "", b"{}"
+        case "/v3/kv/put":
+            return 503, "", b'{"error":"etcdserver: request timed out"}'
+        case _:
+            return 404, "", b""
+
+
+def _metrics(mesh: Mesh, member: SimulatedMember) -> str:
+    return (
+        "# TYPE etcd_server_is_leader gauge\n"
+        f"etcd_server_is_leader {int(mesh.is_leader(member.name))}\n"
+        "# TYPE etcd_server_has_leader gauge\n"
+        f"etcd_server_has_leader {int(mesh.leader is not None)}\n"
+        "# TYPE etcd_server_leader_changes_seen_total counter\n"
+        f"etcd_server_leader_changes_seen_total {mesh.changes}\n"
+    )

@@ -1,0 +1,24 @@
+"""The simulated mesh for a run. It has no state, and nothing of it outlives the runner."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from meshkit_chaos.clock import Clock
+from meshkit_chaos.environments.kinds.driver import Driver, EnvironmentRequest
+from meshkit_chaos.environments.kinds.simulated.environment import SimulatedEnvironment
+from meshkit_chaos.environments.protocol import Environment
+from meshkit_chaos.scenario.environment import EnvironmentDescription
+
+
+class SimulatedDriver(Driver):
+    watched = False
+
+    def in_virtual_time(self, request: EnvironmentRequest, clock: Clock) -> Environment:
+        return SimulatedEnvironment(request.description, clock, marker=request.marker, given=request.given)
+
+    async def sweep(self, description: EnvironmentDescription, *, marker: str, data: str) -> tuple[str, ...]:
+        return ()
+
+
+DRIVER: Final = SimulatedDriver()

@@ -1,0 +1,235 @@
+"""The simulated mesh: a public fake in virtual time, for demos without binaries, scenario tests and plugin authors.
+
+Members elect a leader as a Raft group does, seen from outside: a lost leader is replaced after the election time where a
+majority is able; without a majority the leader steps down. Members answer HTTP as etcd does (metrics, health, status, put),
+so the same
+documents serve both. Levers can be told to misbehave, to see that whoever pulls them notices.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping
+from itertools import count
+from typing import Final, Literal
+
+import httpx2
+
+from meshkit_chaos.clock import Clock
+from meshkit_chaos.environments.checks import run_check
+from meshkit_chaos.environments.kinds.simulated.answers import PUT, answered
+from meshkit_chaos.environments.kinds.simulated.certificates import refused
+from meshkit_chaos.environments.kinds.simulated.conditions import answers_after, readings, writes_after
+from meshkit_chaos.environments.kinds.simulated.handing import HandingClient
+from meshkit_chaos.environments.kinds.simulated.lease import SimulatedLease
+from meshkit_chaos.environments.kinds.simulated.links import port_asked
+from meshkit_chaos.environments.kinds.simulated.mesh import Mesh, SimulatedMember
+from meshkit_chaos.environments.secrets import reference
+from meshkit_chaos.environments.templates import render, render_check
+from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.faults import (
+    CONDITION_NAMES,
+    FIRST_LEVERS,
+    Join,
+    Kill,
+    LeverCall,
+    LeverName,
+    Membership,
+    MemberState,
+    PacketCounts,
+    Shape,
+    Start,
+    Unshape,
+    lever_name,
+)
+from meshkit_chaos.journal.binaries import SIMULATED
+from meshkit_chaos.journal.events import MemberUp
+from meshkit_chaos.plan import Capabilities
+from meshkit_chaos.scenario.certificates import certificate_templates
+from meshkit_chaos.scenario.environment import EnvironmentDescription, SimulatedMesh
+from meshkit_chaos.scenario.reachable import places_of
+from meshkit_chaos.slo import Check, CheckResult, CommandCheck, Duration, TcpCheck
+
+_ANSWER_S: Final = 0.001
+_REQUEST_TIMEOUT_S: Final = 5.0
+
+
+Misbehaviour = Literal["raises", "lies", "hangs"]
+"""What a lever does instead of its work: raise, report success without doing anything, or never return."""
+
+
+class SimulatedEnvironment:
+    """Implements ``Environment`` on a ``Mesh``; ``clock`` is the virtual-time loop's."""
+
+    def __init__(
+        self,
+        description: EnvironmentDescription,
+        clock: Clock,
+        *,
+        marker: str,
+        given: Mapping[str, str] | None = None,
+        misbehaviour: Mapping[LeverName, Misbehaviour] | None = None,
+    ) -> None:
+        self.marker = marker
+        self._misbehaviour = misbehaviour or {}
+        self.data_folder = ""
+        self._description = description
+        self._clock = clock
+        self._clients = tuple(client.name for client in description.clients if not client.once)
+        behaviour = description.simulated or SimulatedMesh()
+        names = [member.name for member in description.members]
+        self.mesh = Mesh(
+            members={name: SimulatedMember(name, number) for number, name in enumerate(names, start=1)},
+            election_ns=behaviour.election.ns,
+            rejoin_ns=behaviour.rejoin.ns,
+            lease=SimulatedLease(behaviour.lease) if behaviour.lease is not None else None,
+            levers=description.named_levers,
+            services={
+                name: SimulatedMember(name, number) for number, name in enumerate(description.services, start=len(names) + 1)
+            },
+        )
+        self._values = {member.name: self._values_of(member.name, member.ports, given or {}) for member in description.members}
+        self._client = HandingClient(self.answer)
+
+    def _values_of(self, name: str, ports: tuple[str, ...], given: Mapping[str, str]) -> dict[str, str]:
+        variables = {f"var.{key}": text for key, text in {**self._description.vars, **given}.items()}
+        variables |= {f"secret.{key}": reference(key) for key in self._description.secrets}  # nothing real needs their values
+        own = {"member.name": name, "member.index": str(self.mesh.members[name].number)}
+        own |= certificate_templates(self._description.certificates, "/nowhere")
+        numbers = {f"member.port.{port}": str(2379 + index) for index, port in enumerate(ports)}
+        for other in self._description.others:
+            variables |= places_of(other, other.name, dict(zip(other.ports, map(str, count(2379)), strict=False)))
+        return {**variables, **own, **numbers, "member.host": name, "member.dir": "/nowhere", "environment.dir": "/nowhere"}
+
+    def capabilities(self) -> Capabilities:
+        return Capabilities(
+            members=tuple(self.mesh.members),
+            levers=FIRST_LEVERS,
+            conditions=CONDITION_NAMES,
+            roles=tuple(self._description.roles),
+        )
+
+    async def deploy(self) -> tuple[MemberUp, ...]:
+        now = self._clock.monotonic_ns()
+        for name in (*self.mesh.services, *self.mesh.members):
+            self.mesh.change(Start(name), now)
+        await asyncio.sleep(self.mesh.rejoin_ns / 1e9)
+        return await self.members()
+
+    async def members(self) -> tuple[MemberUp, ...]:
+        return tuple(
+            MemberUp(name=name, pid=0, binary="simulated", binary_digest=SIMULATED, configuration_digest=SIMULATED, metrics=url)
+            for name, url in self.scrape_targets().items()
+        )
+
+    async def pull(self, call: LeverCall) -> None:
+        linked = isinstance(call, Shape | Unshape) and call.member in self._clients
+        if call.member not in self.mesh.everyone and not linked:
+            raise EnvironmentProblem(f"there is no member {call.member!r}")
+        match self._misbehaviour.get(lever_name(call)):
+            case "raises":
+                raise EnvironmentProblem(f"the lever {lever_name(call)} broke")
+            case "hangs":
+                await asyncio.Event().wait()
+            case "lies":
+                return
+        self.mesh.change(call, self._clock.monotonic_ns())
+        if isinstance(call, Start | Join):
+            await asyncio.sleep(self.mesh.rejoin_ns / 1e9)
+
+    async def observe(self) -> dict[str, MemberState]:
+        """Clients are always up: all that can be done to them is to shape their links."""
+        now = self._clock.monotonic_ns()
+        clients = {
+            name: MemberState(up=True, paused=False, layers=self.mesh.links.in_force(name, now), counts=self._counts(name, now))
+            for name in self._clients
+        }
+        return {name: self._observed(member) for name, member in self.mesh.everyone.items()} | clients
+
+    def _counts(self, name: str, now: int) -> dict[str, PacketCounts]:
+        return self.mesh.links.counts(name, now, self._is_up)
+
+    def _is_up(self, name: str) -> bool:
+        return name in self._clients or (name in (everyone := self.mesh.everyone) and everyone[name].up)
+
+    def _observed(self, member: SimulatedMember) -> MemberState:
+        now = self._clock.monotonic_ns()
+        layers = self.mesh.links.in_force(member.name, now)
+        counts = self._counts(member.name, now)
+        membership: Membership = "" if member.name in self.mesh.services else "in" if member.listed else "out"
+        if not member.up:
+            return MemberState(
+                up=False, paused=False, layers=layers, counts=counts, membership=membership, conditions=readings(member.under)
+            )
+        return MemberState(
+            up=True,
+            paused=member.paused,
+            identity=f"{member.name}@{member.starts}",
+            binary_digest=SIMULATED,
+            configuration_digest=SIMULATED,
+            layers=layers,
+            counts=counts,
+            membership=membership,
+            conditions=readings(member.under),
+        )
+
+    async def holders(self, role: str) -> frozenset[str]:
+        check = self._description.roles.get(role)
+        if check is None:
+            raise EnvironmentProblem(f"environment {self._description.name} knows no role {role!r}")
+        names = list(self.mesh.members)
+        results = await asyncio.gather(*(self._ask(name, check, Duration(500 * 10**6)) for name in names))
+        return frozenset(name for name, result in zip(names, results, strict=True) if result.ok)
+
+    async def check(self, member: str, check: Check, timeout: Duration) -> CheckResult:  # noqa: ASYNC109  # part of the check
+        """As a client that connects anew would do it."""
+        return refused(check, self.mesh.members[member].under) or await self._ask(member, check, timeout)
+
+    async def _ask(self, member: str, check: Check, timeout: Duration) -> CheckResult:  # noqa: ASYNC109  # part of the check
+        """Over HTTP the simulated member answers; nothing else is asked, for there is nothing, and no command is run."""
+        if isinstance(check, CommandCheck):
+            return CheckResult(False, "a simulated mesh runs no command")
+        if isinstance(check, TcpCheck):
+            if check.expect is not None:
+                return CheckResult(False, "a simulated mesh speaks HTTP only")
+            return CheckResult(self.mesh.members[member].up, "simulated")
+        return await run_check(render_check(check, self._values[member]), client=self._client, timeout=timeout)
+
+    async def check_as(self, client: str, member: str, check: Check, timeout: Duration) -> CheckResult:  # noqa: ASYNC109  # as above
+        """What a link to the client swallows is never answered."""
+        if not self._reaches(client, member, check):
+            await asyncio.sleep(timeout.seconds)
+            return CheckResult(False, f"no answer within {timeout}")
+        return await self.check(member, check, timeout)
+
+    def _reaches(self, client: str, member: str, check: Check) -> bool:
+        return self.mesh.links.reach(client, member, self._clock.monotonic_ns(), port=port_asked(check))
+
+    def scrape_targets(self) -> dict[str, str]:
+        metrics = self._description.metrics
+        return {name: render(metrics.url, values) for name, values in self._values.items()} if metrics else {}
+
+    def client(self) -> httpx2.AsyncClient:
+        return self._client
+
+    async def teardown(self) -> tuple[str, ...]:
+        for name in self.mesh.everyone:
+            self.mesh.change(Kill(name), self._clock.monotonic_ns())
+        return ()
+
+    async def close(self) -> None:
+        await self._client.aclose()
+
+    async def answer(self, name: str, path: str) -> httpx2.Response:
+        """What a member says over HTTP, as long as it can say anything."""
+        member = self.mesh.members.get(name)
+        if member is None or not member.up:
+            raise httpx2.ConnectError("connection refused")
+        await member.thawed.wait()
+        await asyncio.sleep(_ANSWER_S + answers_after(member.under.values()))
+        if path == PUT and self.mesh.leader is not None:
+            await asyncio.sleep(writes_after(self.mesh.members[self.mesh.leader].under.values()))
+        self.mesh.advance(self._clock.monotonic_ns())
+        if path == PUT and not self.mesh.serves:
+            await asyncio.sleep(_REQUEST_TIMEOUT_S)  # a write without a leader is not refused: it waits for one
+        return answered(self.mesh, member, path)

@@ -1,0 +1,189 @@
+"""The model of the simulated mesh: who is up, who leads, and what each lever does to that.
+
+Members elect a leader as a Raft group does, or by a lease. It moves only when it is told what time it is.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Final
+
+from meshkit_chaos.environments.kinds.simulated import acts
+from meshkit_chaos.environments.kinds.simulated.certificates import in_touch
+from meshkit_chaos.environments.kinds.simulated.clocks import SimulatedClock, let_early_ones_lead
+from meshkit_chaos.environments.kinds.simulated.conditions import can_write
+from meshkit_chaos.environments.kinds.simulated.lease import SimulatedLease
+from meshkit_chaos.environments.kinds.simulated.links import SimulatedLinks
+from meshkit_chaos.faults import (
+    Condition,
+    Impose,
+    Join,
+    Kill,
+    Leave,
+    LeverCall,
+    Lift,
+    Pause,
+    Resume,
+    Shape,
+    Start,
+    Stop,
+    Unshape,
+)
+from meshkit_chaos.scenario.environment import NamedLeverDescription
+
+_STALE_LEADER_NS: Final = 150 * 10**6  # how long a leader that was frozen goes on believing that it leads
+
+
+@dataclass(slots=True)
+class SimulatedMember:
+    """``stalled``: it answers nobody, though it is neither down nor frozen. ``stepped_down``: others lead before it does."""
+
+    name: str
+    number: int
+    up: bool = False
+    paused: bool = False
+    listed: bool = True
+    starts: int = 0
+    ready_at: int = 0
+    led_when_frozen: bool = False
+    believes_until: int = 0
+    thawed: asyncio.Event = field(default_factory=asyncio.Event)
+    under: dict[str, Condition] = field(default_factory=dict)
+    clock: SimulatedClock = field(default_factory=SimulatedClock)
+    stalled: bool = False
+    stepped_down: bool = False
+
+    @property
+    def able(self) -> bool:
+        return self.up and not self.paused and not self.stalled and can_write(self.under.values())
+
+
+@dataclass(slots=True)
+class Mesh:
+    """The model. Instants are monotonic ns; it moves only when it is told what time it is.
+
+    ``sticky``: a leader that was lost and is able again must be elected as any other; it does not just go on. Its time
+    counts from when a majority is there. ``services``: what the mesh needs besides; they elect nobody.
+    """
+
+    members: dict[str, SimulatedMember]
+    election_ns: int
+    rejoin_ns: int
+    leader: str | None = None
+    changes: int = 0
+    lost_at: int | None = None
+    sticky: bool = False
+    links: SimulatedLinks = field(default_factory=SimulatedLinks)
+    lease: SimulatedLease | None = None
+    services: dict[str, SimulatedMember] = field(default_factory=dict)
+    levers: Mapping[str, NamedLeverDescription] = field(default_factory=dict)
+    _now: int = field(default=0)
+
+    def advance(self, now: int) -> None:
+        """Let everything happen that is due by ``now``."""
+        self._now = now
+        able = [member for member in self.members.values() if member.able and member.ready_at <= now]
+        willing = sorted(able, key=lambda member: member.stepped_down)
+        electable = next((member for member in willing if self.may_lead(member, able)), None)
+        if self._leads_on(able) and not (self.sticky and self.lost_at is not None):
+            if self.lease is not None and self.leader is not None:
+                leader = self.members[self.leader]
+                self.lease.lead(leader.clock.at(now), late=self.lost_at is not None, reached=self.may_lead(leader, able))
+                let_early_ones_lead(self, able, now)
+            self.lost_at = None
+            return
+        if self.lost_at is None:
+            self.lost_at = now
+        if self.lease is not None and self.lease.terms.store and not self._leased(self.leader):
+            self.leader = None  # who cannot renew it steps down when it is over
+        if electable is None:
+            if self.leader is not None and (self.sticky or now >= self._replaced_at(self.lost_at, now)):
+                self.leader = None
+            if self.leader is None:
+                self.lost_at = now  # an election can only begin with a majority
+            return
+        if now >= self._replaced_at(self.lost_at, electable.clock.at(now)):
+            self.leader, self.changes, self.lost_at = electable.name, self.changes + 1, None
+            if self.lease is not None:
+                self.lease.take(electable.clock.at(now))
+
+    def _replaced_at(self, lost_at: int, shown: int) -> int:
+        """When a leader that was lost then is replaced. A lease must have ended first, by a clock that shows ``shown`` now."""
+        ends = self.lease.ends() - shown + self._now if self.lease is not None and self.lease.since is not None else 0
+        return max(lost_at, ends) + self.election_ns
+
+    def _leads_on(self, able: list[SimulatedMember]) -> bool:
+        """Whether the leader still is one: by a lease in a store also while that cannot be reached."""
+        leader = self.members[self.leader] if self.leader is not None else None
+        return leader is not None and leader.able and (self._leased(leader.name) or self.may_lead(leader, able))
+
+    def _leased(self, leader: str | None) -> bool:
+        """Whether it has a lease in a store that lasts by its own clock."""
+        shown = self.members[leader].clock.at(self._now) if leader is not None else self._now
+        return self.lease is not None and bool(self.lease.terms.store) and self.lease.lasts(shown)
+
+    def may_lead(self, member: SimulatedMember, able: list[SimulatedMember]) -> bool:
+        """Whether it could be elected now, or renew its lease: the store of that decides, or else a majority."""
+        if self.lease is None or not (store := self.lease.terms.store):
+            return self._has_majority(member, able)
+        return self.services[store].able and self.links.reach(member.name, store, self._now)
+
+    def _has_majority(self, member: SimulatedMember, able: list[SimulatedMember]) -> bool:
+        """Whether so many are able and in touch with it, itself among them where it is."""
+        met = len(able)
+        if self.links.layers:
+            met = sum(self.links.reach(member.name, other.name, self._now) for other in able)
+        if any(other.under for other in able):
+            met -= sum(not in_touch(member.under, other.under) for other in able)
+        return 2 * met > sum(other.listed for other in self.members.values())
+
+    @property
+    def everyone(self) -> dict[str, SimulatedMember]:
+        """The members, and what they need."""
+        return {**self.members, **self.services}
+
+    def change(self, call: LeverCall, now: int) -> None:
+        self.advance(now)
+        if isinstance(call, Shape | Unshape):
+            self.links.change(call, now)
+            self.advance(now)
+            return
+        member = self.everyone[call.member]
+        match call:
+            case Kill() | Stop() | Leave():
+                if self.lease is not None and member.able and self.leader == member.name and not isinstance(call, Kill):
+                    self.lease.give_back()
+                member.listed = member.listed and not isinstance(call, Leave)
+                member.up = member.paused = False
+                member.thawed.set()
+            case Start() | Join():
+                member.listed = member.listed or isinstance(call, Join)
+                if not member.up:
+                    if self.lease is not None and self.leader == member.name:
+                        self.leader = None  # it knows nothing of the lease that it held before it crashed
+                    member.up, member.starts, member.ready_at = True, member.starts + 1, now + self.rejoin_ns
+                    member.thawed.set()
+            case Pause() if member.able:
+                member.paused, member.led_when_frozen = True, self.leader == member.name
+                member.thawed.clear()
+            case Resume() if member.paused:
+                member.paused = False
+                if member.led_when_frozen and self.leader != member.name:
+                    member.believes_until = now + _STALE_LEADER_NS
+                member.thawed.set()
+            case Impose() | Lift():
+                acts.change(self, member, call, now)
+            case _:
+                pass  # idempotent: it is so already
+        self.advance(now)
+
+    @property
+    def serves(self) -> bool:
+        """Whether a write would be accepted: the leader is able, and its lease or a majority lets it lead."""
+        return self._leads_on([member for member in self.members.values() if member.able])
+
+    def is_leader(self, name: str) -> bool:
+        member = self.members[name]
+        return self.leader == name or self._now < member.believes_until

@@ -1,0 +1,103 @@
+"""Members that a document counts or lists: as values, and what lint finds in them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+from typing import Final
+
+from msgspec import structs
+
+from meshkit_chaos.scenario.checks import lint_template
+from meshkit_chaos.scenario.environment import (
+    EnvironmentDescription,
+    MemberDescription,
+)
+from meshkit_chaos.scenario.findings import At
+from meshkit_chaos.scenario.grammar_environment import CountedMembers, EnvironmentText, MemberText
+from meshkit_chaos.scenario.grammar_values import IDENTIFIER
+from meshkit_chaos.scenario.reachable import known_in
+
+_INDEX: Final = "${index}"
+
+
+def built_members(text: EnvironmentText, alike: MemberDescription | None = None) -> tuple[MemberDescription, ...]:
+    """``alike``: what the kind's own keys say of every member."""
+    common = structs.replace(
+        alike or MemberDescription(name="", command=()),
+        env=dict(text.env or {}),
+        ports=tuple(text.ports or ()),
+        numbers=_numbers(text.ports),
+    )
+    if isinstance(text.members, CountedMembers):
+        names = (text.members.name.replace(_INDEX, str(index + 1)) for index in range(text.members.count))
+        return tuple(structs.replace(common, name=name) for name in names)
+    return tuple(
+        _own(one, common) if isinstance(one, MemberText) else structs.replace(common, name=one) for one in text.members
+    )
+
+
+def _own(member: MemberText, common: MemberDescription) -> MemberDescription:
+    return MemberDescription(
+        name=member.name,
+        command=member.command or common.command,
+        env={**common.env, **(member.env or {})},
+        files={**common.files, **(member.files or {})},
+        ports=common.ports if member.ports is None else tuple(member.ports),
+        host=member.host or common.host,
+        numbers=common.numbers if member.ports is None else _numbers(member.ports),
+        user=member.user or common.user,
+    )
+
+
+def _numbers(ports: dict[str, int] | tuple[str, ...] | None) -> dict[str, int]:
+    return dict(ports) if isinstance(ports, dict) else {}
+
+
+def own_texts(
+    text: EnvironmentText, description: EnvironmentDescription, at: At
+) -> Iterator[tuple[At, MemberText, MemberDescription]]:
+    """The members that have keys of their own: where each stands, what it says, and what it became."""
+    for number, member in enumerate(text.members if isinstance(text.members, list) else ()):
+        if isinstance(member, MemberText):
+            yield at.below("members", number), member, description.members[number]
+
+
+def lint_members(text: EnvironmentText, description: EnvironmentDescription, at: At) -> None:
+    """Tell the first member that is wrong: of counted members, the others would be wrong alike."""
+    for place, own, built in own_texts(text, description, at):
+        known = replace(known_in(description), ports=frozenset(built.ports))
+        for name, value in (own.env or {}).items():
+            lint_template(value, at=place.below("env", name), known=known)
+    counted = isinstance(text.members, CountedMembers)
+    seen: set[str] = set()
+    for number, member in enumerate(description.members):
+        place = at.below("members", "name" if counted else number)
+        if not IDENTIFIER.fullmatch(member.name):
+            hint = "small letters, digits and '-', and ${index} for the number"
+            return place.say("MC016", f"{member.name!r} is not a name of a member", hint=hint)
+        if member.name in seen:
+            hint = f"write {member.name}-${{index}}" if counted else "rename one of them"
+            return place.say("MC110", f"two members are called {member.name!r}", hint=hint)
+        if len(set(member.ports)) < len(member.ports):
+            where = at.below("ports") if member.ports == tuple(text.ports or ()) else place.below("ports")
+            return where.say("MC110", f"a port of {member.name} is named twice", hint="name each port once")
+        seen.add(member.name)
+    return None
+
+
+def lint_member_keys(text: EnvironmentText, description: EnvironmentDescription, at: At, *, unfit: tuple[str, ...]) -> None:
+    """``unfit``: the keys of a member that mean nothing to this kind."""
+    for place, member, _ in own_texts(text, description, at):
+        for own in unfit:
+            if getattr(member, own) is not None:
+                place.below(own).say("MC122", f"the key {own!r} does not fit kind: {text.kind}", hint="remove it", of_key=True)
+
+
+def lint_ports(text: EnvironmentText, description: EnvironmentDescription, at: At, *, numbered: bool) -> None:
+    """``numbered``: the kind's ports have their numbers in the document; otherwise free ones are found."""
+    hint = "write ports: {client: 2379}" if numbered else "write ports: [client]; free numbers are found"
+    said = f"the ports of kind: {text.kind} have {'numbers' if numbered else 'no numbers'}"
+    for place, ports in ((at, text.ports), *((place, one.ports) for place, one, _ in own_texts(text, description, at))):
+        if ports and isinstance(ports, dict) != numbered:
+            place.below("ports").say("MC122", said, hint=hint)

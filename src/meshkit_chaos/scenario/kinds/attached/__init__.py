@@ -1,0 +1,1 @@
+"""A mesh that already runs, broken by the operator's commands: its keys, and what it can do."""

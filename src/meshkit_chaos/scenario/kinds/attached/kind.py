@@ -1,0 +1,55 @@
+"""What can be done to a mesh that others run, as far as its document tells."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from typing import Final
+
+from meshkit_chaos.faults import CONDITION_NAMES, ConditionName, LeverName
+from meshkit_chaos.scenario.environment import EnvironmentDescription
+from meshkit_chaos.scenario.kinds.kind import LIFECYCLE_LEVERS, EnvironmentKind
+from meshkit_chaos.scenario.kinds.process.offered import missing_key
+from meshkit_chaos.scenario.templates import EVERY_MEMBER
+
+BY_COMMANDS: Final[frozenset[LeverName]] = frozenset(LIFECYCLE_LEVERS)
+"""The levers of an attached mesh, each pulled by a program: the keys of ``levers`` in its document."""
+
+
+class AttachedKind(EnvironmentKind):
+    """It has the levers for which the operator wrote commands."""
+
+    remote = True
+    outlives_boots = True
+    look_every_s = 2.0
+
+    def deploys(self, description: EnvironmentDescription) -> bool:
+        return False
+
+    def levers(self, description: EnvironmentDescription) -> tuple[LeverName, ...]:
+        return tuple(description.levers)
+
+    def conditions(self, description: EnvironmentDescription) -> tuple[ConditionName, ...]:
+        return ("named-lever",) if description.named_levers else ()
+
+    def tells_identity(self, description: EnvironmentDescription) -> bool:
+        return description.observe is not None and bool(description.observe.identity)
+
+    def drains(self, description: EnvironmentDescription) -> bool:
+        """Draining is up to the operator's command for ``stop``."""
+        return True
+
+    def member_templates(self, description: EnvironmentDescription) -> tuple[str, ...]:
+        """Members have no folder here, and a host only where the document names one."""
+        hidden = {"member.dir"} if all(member.host for member in description.members) else {"member.dir", "member.host"}
+        return tuple(name for name in EVERY_MEMBER if name not in hidden)
+
+    def cure(self, description: EnvironmentDescription, levers: Collection[str]) -> str:
+        if BY_COMMANDS.issuperset(levers):
+            return f"write below `levers` in {description.path} what pulls them, or choose another fault"
+        keys = [key for name in CONDITION_NAMES if name in levers and (key := missing_key(name))]
+        keys += ["`network: isolated`"] if "shape" in levers else ["`membership`"] if "leave" in levers else []
+        with_keys = f" with {' and '.join(keys)}" if keys else ""
+        return f"no attached mesh can do this: choose another fault, or an environment of kind `process`{with_keys}"
+
+
+KIND: Final = AttachedKind()

@@ -1,0 +1,45 @@
+"""Which kind's grammar an environment document is read with, and which of its keys belong to other kinds."""
+
+from __future__ import annotations
+
+from typing import Any, Literal
+
+from pydantic import create_model
+
+from meshkit_chaos.scenario.findings import At
+from meshkit_chaos.scenario.grammar_environment import EnvironmentText
+from meshkit_chaos.scenario.grammar_shape import fields_by_key
+from meshkit_chaos.scenario.grammar_values import needed
+from meshkit_chaos.scenario.kinds.table import KINDS, document_of
+
+
+def grammar_for(data: Any, at: At) -> tuple[type[EnvironmentText], Any]:
+    """The grammar, and the data to read with it. Keys of other kinds are told and left out, so the rest is still linted."""
+    written = data if isinstance(data, dict) else {}
+    name = written.get("kind")
+    if not isinstance(name, str) or name not in KINDS:
+        return _likeliest(written), data
+    foreign = written.keys() - _keys(name)
+    others = {other: _keys(other) & foreign for other in KINDS} if foreign else {}
+    misplaced = set[str]().union(*others.values())
+    for key in misplaced:
+        owners = " or ".join(other for other, keys in others.items() if key in keys)
+        said = f"the key {key!r} does not fit kind: {name}; it belongs to kind: {owners}"
+        at.below(key).say("MC122", said, hint="remove it", of_key=True)
+    return document_of(name).grammar, {key: value for key, value in written.items() if key not in misplaced}
+
+
+def kinds_explained() -> str:
+    """What the key ``kind`` means, for errors and the reference."""
+    return " ".join(f"`{name}`: {document_of(name).summary}." for name in KINDS)
+
+
+def _keys(name: str) -> set[str]:
+    return set(fields_by_key(document_of(name).grammar))
+
+
+def _likeliest(written: dict[str, Any]) -> type[EnvironmentText]:
+    """For a missing or misspelt kind: the grammar that knows most of the keys, made to refuse that kind."""
+    grammar: type[EnvironmentText] = document_of(max(KINDS, key=lambda name: len(written.keys() & _keys(name)))).grammar
+    names: Any = Literal[tuple(KINDS)]
+    return create_model("AnyKindText", __base__=grammar, kind=(names, needed(kinds_explained())))

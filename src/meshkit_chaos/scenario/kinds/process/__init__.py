@@ -1,0 +1,1 @@
+"""Members that are processes of this machine: its keys, and what it can do."""

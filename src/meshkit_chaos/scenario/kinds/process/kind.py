@@ -1,0 +1,41 @@
+"""What can be done to local processes, as far as their document tells."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from typing import Final
+
+from meshkit_chaos.faults import CONDITION_NAMES, ConditionName, LeverName, LinkPolicy, beyond_netem
+from meshkit_chaos.scenario.environment import EnvironmentDescription
+from meshkit_chaos.scenario.kinds.kind import LIFECYCLE_LEVERS, LINK_LEVERS, MEMBERSHIP_LEVERS, EnvironmentKind
+from meshkit_chaos.scenario.kinds.process.offered import missing_key, offered
+
+
+class ProcessKind(EnvironmentKind):
+    """Signals always work; links, membership and most conditions need a key in the document."""
+
+    restarts_unready = True
+
+    def levers(self, description: EnvironmentDescription) -> tuple[LeverName, ...]:
+        links = LINK_LEVERS if description.network is not None else ()
+        return (*LIFECYCLE_LEVERS, *links, *(MEMBERSHIP_LEVERS if description.membership is not None else ()))
+
+    def conditions(self, description: EnvironmentDescription) -> tuple[ConditionName, ...]:
+        return offered(description)
+
+    def tells_identity(self, description: EnvironmentDescription) -> bool:
+        return True
+
+    def cannot_shape(self, description: EnvironmentDescription, policy: LinkPolicy) -> str:
+        by_kernel = description.network is not None and description.network.backend == "netem"
+        return (beyond_netem(policy) or "") if by_kernel else ""
+
+    def cure(self, description: EnvironmentDescription, levers: Collection[str]) -> str:
+        if told := [missing_key(name) for name in CONDITION_NAMES if name in levers]:
+            return f"write {' and '.join(told)} in {description.path}"
+        if "shape" in levers:
+            return f"write `network: isolated` in {description.path}"
+        return f"say in {description.path}, below `membership`, how members leave and join"
+
+
+KIND: Final = ProcessKind()

@@ -1,0 +1,1 @@
+"""A mesh that exists only in virtual time: its keys, and what it can do."""

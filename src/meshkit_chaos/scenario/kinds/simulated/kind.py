@@ -1,0 +1,40 @@
+"""What can be done to the simulated mesh."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from meshkit_chaos.faults import CONDITION_NAMES, ConditionName, LeverName
+from meshkit_chaos.scenario.environment import EnvironmentDescription
+from meshkit_chaos.scenario.kinds.kind import LIFECYCLE_LEVERS, LINK_LEVERS, MEMBERSHIP_LEVERS, EnvironmentKind
+from meshkit_chaos.scenario.model import Scenario
+from meshkit_chaos.scenario.refusal import PlanRefusal
+from meshkit_chaos.slo import Duration
+
+
+class SimulatedKind(EnvironmentKind):
+    """It has every lever, so that any scenario can be tried on it."""
+
+    virtual = True
+
+    def levers(self, description: EnvironmentDescription) -> tuple[LeverName, ...]:
+        return (*LIFECYCLE_LEVERS, *LINK_LEVERS, *MEMBERSHIP_LEVERS)
+
+    def conditions(self, description: EnvironmentDescription) -> tuple[ConditionName, ...]:
+        return CONDITION_NAMES
+
+    def tells_identity(self, description: EnvironmentDescription) -> bool:
+        return True
+
+    def drains(self, description: EnvironmentDescription) -> bool:
+        return True
+
+    def refusals(self, scenario: Scenario, description: EnvironmentDescription) -> Iterator[PlanRefusal]:
+        external = description.metrics.external if description.metrics is not None else None
+        if external is not None and external.sample_lag > Duration(0):
+            reason = "nothing real scrapes a simulated mesh: its environment must say `url` below `metrics`"
+            yield PlanRefusal(reason=reason, hint=f"write `url` below `metrics` in {description.path}")
+
+
+KIND: Final = SimulatedKind()
