@@ -387,3 +387,15 @@ def test_settings_are_checked() -> None:
         EvaluationSettings(range_boundaries="open")  # type: ignore[arg-type]  # the error is the point
     with pytest.raises(ValueError, match="positive"):
         EvaluationSettings(lookback_ns=0)
+
+
+@pytest.mark.parametrize("settings", [EvaluationSettings(), CLOSED], ids=["left-open", "closed"])
+@pytest.mark.parametrize(
+    "text", ["sum(x)", "1 / x > bool 0", "count(x)", "x offset 30s", "x + time()", "timestamp(x)", "sum_over_time(x[1m])"]
+)
+def test_an_evaluator_that_is_kept_answers_as_a_new_one(text: str, settings: EvaluationSettings) -> None:
+    """What it remembers hides no change: of a zero's sign, from NaN to stale, or that a sample has grown too old."""
+    storage = recorded({"x": every(15, [1, 1, 0.0, -0.0, NAN, STALE, NAN, 2, 2])})
+    kept = Evaluator(parse(text), settings)
+    for at in range(0, 480 * SECOND, 15 * SECOND):
+        assert kept.number(storage, at) == Evaluator(kept.query, settings).number(storage, at)

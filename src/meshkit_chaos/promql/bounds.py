@@ -8,8 +8,9 @@ counts: a filter (``x == 0`` is 0 or nothing), a comparison with ``bool`` (0 or 
 from __future__ import annotations
 
 import math
-from dataclasses import dataclass
 from typing import Final
+
+from msgspec import Struct
 
 from meshkit_chaos.promql.syntax import COMPARISONS, Aggregation, Binary, Call, Negation, Node, Number, Query, Subquery, kind_of
 from meshkit_chaos.slo.band import Band
@@ -20,8 +21,7 @@ _BETWEEN: Final = frozenset({"avg"})
 _WITHIN_TIME: Final = frozenset({"min_over_time", "max_over_time", "last_over_time"})
 
 
-@dataclass(frozen=True, slots=True)
-class ValueRange:
+class ValueRange(Struct, frozen=True):
     """The values that a query may have: single ``points``, or an interval whose ends may be left out, less one ``hole``."""
 
     low: float

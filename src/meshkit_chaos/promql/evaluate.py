@@ -42,6 +42,7 @@ from meshkit_chaos.promql.syntax import (
     Subquery,
     Text,
     kind_of,
+    walk,
 )
 from meshkit_chaos.promql.value import NoData, Sample, Scalar, Vector, show, single
 from meshkit_chaos.promql.window import OVER_TIME, Window
@@ -66,6 +67,8 @@ class Evaluator:
         self.inputs = Inputs(query)
         self._selections = {selector: Selection(selector) for selector in query.selectors}
         self._valueless = valueless(query)
+        self._timeless = not any(map(_reads_time, walk(query.root)))
+        self._last: tuple[object, float | NoData] | None = None
 
     def at(self, storage: Storage, at_ns: int) -> Scalar | Vector:
         """The query's value at one instant. Raises EvaluationError."""
@@ -77,6 +80,15 @@ class Evaluator:
         There is none where anything on the way to it was not a number, although ``min``, ``max``, ``topk`` and comparisons
         skip that: one bad member must not hide behind the others. ``skip_nan``: the author wants it skipped.
         """
+        if not self._timeless:
+            return self._number(storage, at_ns, skip_nan=skip_nan)
+        # Who leads and who is up seldom changes from one round to the next, and the same values give the same number.
+        read = (skip_nan, [selection.newest(storage, at_ns, self.settings) for selection in self._selections.values()])
+        if self._last is None or self._last[0] != read:
+            self._last = (read, self._number(storage, at_ns, skip_nan=skip_nan))
+        return self._last[1]
+
+    def _number(self, storage: Storage, at_ns: int, *, skip_nan: bool) -> float | NoData:
         try:
             value, nan = self._evaluated(storage, at_ns)
         except EvaluationError as error:
@@ -94,6 +106,11 @@ class Evaluator:
         if self.query.kind == "scalar":
             return Scalar(one.number(self.query.root, at_ns)), one.nan
         return Vector(tuple(one.vector(self.query.root, at_ns))), one.nan
+
+
+def _reads_time(node: Node) -> bool:
+    """Whether its value depends on more than the newest value of each series."""
+    return kind_of(node) == "matrix" or (isinstance(node, Call) and node.function in {"time", "timestamp"})
 
 
 class _Evaluation:

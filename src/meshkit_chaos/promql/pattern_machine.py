@@ -6,8 +6,9 @@ Threads are kept in order of preference, so that groups are those that Go's rege
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Literal
+
+from msgspec import Struct
 
 from meshkit_chaos.promql.pattern_tree import Assertion, CaptureGroup, Chars, Choice, PatternError, Repeat, Sequence, Tree
 
@@ -16,8 +17,7 @@ _LARGEST = 10_000
 Spans = tuple[int, ...]
 
 
-@dataclass(frozen=True, slots=True)
-class PatternStep:
+class PatternStep(Struct, frozen=True):
     """``first`` and ``second`` are addresses (for ``save``: the slot), in order of preference."""
 
     do: Literal["chars", "split", "jump", "save", "assert", "match"]
@@ -27,8 +27,7 @@ class PatternStep:
     assertion: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class PatternProgram:
+class PatternProgram(Struct, frozen=True):
     steps: tuple[PatternStep, ...]
     groups: int
 

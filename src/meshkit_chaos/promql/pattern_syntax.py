@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import string
-from dataclasses import dataclass, replace
+
+from msgspec import Struct
+from msgspec.structs import replace
 
 from meshkit_chaos.promql.pattern_tree import (
     ASSERTIONS,
@@ -28,8 +30,7 @@ _DEEPEST = 40
 _MOST_REPEATS = 1_000  # RE2's own limit
 
 
-@dataclass(frozen=True, slots=True)
-class _Flags:
+class _Flags(Struct, frozen=True):
     fold: bool = False
     multiline: bool = False
     dot_all: bool = True

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from msgspec import Struct
 
 LAST = 0x10FFFF
 
@@ -35,8 +35,7 @@ class PatternError(ValueError):
     pass
 
 
-@dataclass(frozen=True, slots=True)
-class Chars:
+class Chars(Struct, frozen=True):
     ranges: tuple[Range, ...]
     fold: bool = False
 
@@ -49,31 +48,26 @@ class Chars:
         return any(low <= code <= high for low, high in self.ranges)
 
 
-@dataclass(frozen=True, slots=True)
-class Assertion:
+class Assertion(Struct, frozen=True):
     name: str
 
 
-@dataclass(frozen=True, slots=True)
-class Sequence:
+class Sequence(Struct, frozen=True):
     parts: tuple[Tree, ...]
 
 
-@dataclass(frozen=True, slots=True)
-class Choice:
+class Choice(Struct, frozen=True):
     parts: tuple[Tree, ...]
 
 
-@dataclass(frozen=True, slots=True)
-class Repeat:
+class Repeat(Struct, frozen=True):
     body: Tree
     least: int
     most: int | None
     greedy: bool
 
 
-@dataclass(frozen=True, slots=True)
-class CaptureGroup:
+class CaptureGroup(Struct, frozen=True):
     index: int
     body: Tree
 

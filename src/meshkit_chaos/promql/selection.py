@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from array import array
 from bisect import bisect_right
 from collections.abc import Sequence
 
@@ -31,6 +32,18 @@ class Selection:
         self._asked = found
         self._answer = [(labels, series) for series in found if (labels := self._labels(series.labels)) is not None]
         return self._answer
+
+    def newest(self, storage: Storage, at_ns: int, settings: EvaluationSettings) -> tuple[list[Labels], bytes]:
+        """All that an instant selector reads, for comparing. Values are bits: as numbers, 0 equals -0, and NaN nothing."""
+        at_ns -= self._selector.offset_ns
+        oldest = at_ns - settings.lookback_ns + (0 if settings.closed else 1)
+        whose, values = [], []
+        for labels, series in self.of(storage):
+            index = bisect_right(series.times, at_ns) - 1
+            if index >= 0 and series.times[index] >= oldest:
+                whose.append(labels)
+                values.append(series.values[index])
+        return whose, array("d", values).tobytes()
 
     def _labels(self, raw: Labels) -> Labels | None:
         """The label set without empty values (which PromQL takes as absent), or None where a matcher says no."""

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 from typing import Final, Protocol
+
+from msgspec import Struct
 
 Labels = tuple[tuple[str, str], ...]
 """Label pairs sorted by label name; the metric's name is the label ``__name__``."""
@@ -36,8 +37,7 @@ class Storage(Protocol):
     def named(self, name: str) -> Sequence[SeriesLike]: ...
 
 
-@dataclass(frozen=True, slots=True)
-class Series:
+class Series(Struct, frozen=True):
     labels: Labels
     times: tuple[int, ...]
     values: tuple[float, ...]

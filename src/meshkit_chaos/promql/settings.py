@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Literal
+
+from msgspec import Struct
 
 _SECOND = 10**9
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class EvaluationSettings:
+class EvaluationSettings(Struct, frozen=True, kw_only=True):
     """``range_boundaries``: since Prometheus 3 a range, and the lookback, leave out a sample exactly at its start
     (``left-open``); version 2 takes it in (``closed``) and extrapolates counters towards zero by its older rule.
 

@@ -10,6 +10,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Literal
 
+from msgspec import Struct
+
 from meshkit_chaos.promql.pattern import Pattern
 
 MatchOp = Literal["=", "!=", "=~", "!~"]
@@ -39,8 +41,7 @@ class Matcher:
         return f'{self.name}{self.op}"{self.value}"'
 
 
-@dataclass(frozen=True, slots=True)
-class Selector:
+class Selector(Struct, frozen=True):
     """``metric`` is empty where the name is not given by equality. ``range_ns`` is None for an instant selector."""
 
     metric: str
@@ -49,18 +50,15 @@ class Selector:
     offset_ns: int = 0
 
 
-@dataclass(frozen=True, slots=True)
-class Number:
+class Number(Struct, frozen=True):
     value: float
 
 
-@dataclass(frozen=True, slots=True)
-class Text:
+class Text(Struct, frozen=True):
     value: str
 
 
-@dataclass(frozen=True, slots=True)
-class Subquery:
+class Subquery(Struct, frozen=True):
     """``step_ns`` is None where the query leaves it to the server's default."""
 
     body: Node
@@ -69,13 +67,11 @@ class Subquery:
     offset_ns: int
 
 
-@dataclass(frozen=True, slots=True)
-class Negation:
+class Negation(Struct, frozen=True):
     body: Node
 
 
-@dataclass(frozen=True, slots=True)
-class Matching:
+class Matching(Struct, frozen=True):
     """How two vectors meet: ``on`` (or else ignoring) ``labels``; ``include`` are the labels of group_left/group_right."""
 
     cardinality: Cardinality
@@ -84,8 +80,7 @@ class Matching:
     include: tuple[str, ...]
 
 
-@dataclass(frozen=True, slots=True)
-class Binary:
+class Binary(Struct, frozen=True):
     op: str
     left: Node
     right: Node
@@ -93,8 +88,7 @@ class Binary:
     matching: Matching
 
 
-@dataclass(frozen=True, slots=True)
-class Aggregation:
+class Aggregation(Struct, frozen=True):
     """``by`` tells ``by (labels)`` from ``without (labels)``; no clause at all is ``by ()``."""
 
     op: str
@@ -104,8 +98,7 @@ class Aggregation:
     parameter: Node | None
 
 
-@dataclass(frozen=True, slots=True)
-class Call:
+class Call(Struct, frozen=True):
     function: str
     args: tuple[Node, ...]
 

@@ -6,8 +6,9 @@ Takes a ``Scalar`` or ``Vector``; gives a finite float, or ``NoData`` with the r
 from __future__ import annotations
 
 import math
-from dataclasses import dataclass
 from typing import NamedTuple
+
+from msgspec import Struct
 
 from meshkit_chaos.promql.series import Labels
 
@@ -19,27 +20,23 @@ class Sample(NamedTuple):
     value: float
 
 
-@dataclass(frozen=True, slots=True)
-class Scalar:
+class Scalar(Struct, frozen=True):
     value: float
 
 
-@dataclass(frozen=True, slots=True)
-class Vector:
+class Vector(Struct, frozen=True):
     """Samples with distinct label sets, in no promised order."""
 
     samples: tuple[Sample, ...]
 
 
-@dataclass(frozen=True, slots=True)
-class NoData:
+class NoData(Struct, frozen=True):
     """There is no number, and why. An assessment must treat it as unknown, never as good or bad."""
 
     reason: str
 
 
-@dataclass(frozen=True, slots=True)
-class ManySeries(NoData):
+class ManySeries(NoData, frozen=True):
     """Several series came where one was expected. ``suggestion`` is an aggregation that gives one."""
 
     labels: tuple[Labels, ...]

@@ -7,16 +7,16 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable
-from dataclasses import dataclass
 from itertools import pairwise
 from typing import Final
+
+from msgspec import Struct
 
 from meshkit_chaos.promql.arithmetic import compensated_sum, compensated_variance, largest, mean, smallest
 from meshkit_chaos.promql.series import Labels
 
 
-@dataclass(frozen=True, slots=True)
-class Window:
+class Window(Struct, frozen=True):
     """``start_ns`` and ``end_ns`` are the range's own ends, the offset already subtracted."""
 
     labels: Labels
