@@ -283,3 +283,24 @@ def test_a_rule_that_was_evaluated_in_a_long_silence_keeps_its_place() -> None:
         recorder.add_timed(round_, samples)
     held = [round_.tick for round_, samples in given if 1200 * MS in (row.time for row in samples[""].rows)]
     assert held == [2 * SECOND]
+
+
+def test_a_rule_may_come_back_at_the_very_instant_of_a_scrape() -> None:
+    """The round of that scrape finds it ended, and the next one has its sample all the same."""
+    assembler, recorder = assembler_of(1), Recorder()
+    rule = series("mesh:leaders", "m0", {at * SECOND: 1.0 for at in (1, 2, 5, 6)})
+    assembler.take([series("up", "m0", {at * SECOND: 1.0 for at in range(8)}), rule])
+    for round_, samples in assembler.due(8 * SECOND, EXACT):
+        recorder.add_timed(round_, samples)
+    assert single(evaluate(parse("mesh:leaders"), recorder, 5 * SECOND)) == 1
+
+
+def test_a_member_costs_nothing_in_rounds_that_have_no_news_of_it() -> None:
+    """Members that are scraped one after the other make eight times the rounds, and less than twice the work."""
+
+    def work(apart: int) -> Callable[[], object]:
+        assembler = assembler_of(40)
+        assembler.take(series("up", f"m{one}", {at * SECOND + one * apart: 1.0 for at in range(20)}) for one in range(40))
+        return lambda: list(assembler.due(20 * SECOND, EXACT))
+
+    assert steps_of(work(25 * MS)) < 2 * steps_of(work(MS))

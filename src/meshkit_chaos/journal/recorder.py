@@ -13,7 +13,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
 from meshkit_chaos.journal.blocks import Block
-from meshkit_chaos.journal.rows import MOST_HEADERS, Header, Headers, Row, Timed
+from meshkit_chaos.journal.rows import MOST_HEADERS, UNCHANGED, Header, Headers, Row, Timed
 from meshkit_chaos.journal.samples import Round, Samples
 from meshkit_chaos.promql.series import STALE, Labels, Series, label
 
@@ -72,7 +72,7 @@ class _Columns:
             raise ValueError(f"a row of {len(values)} values stands under a header of {len(self.series)} series")
         if self._newest is not None and time > self._newest:
             self._times.append(time)
-            self._values.extend(values)
+            self._values.fromlist(list(values))  # `extend` would grow the array value by value
         else:
             self.end()
             for one, value in zip(self.series, values, strict=True):
@@ -100,7 +100,7 @@ class Recorder:
         self._series: dict[Labels, GrowingSeries] = {}
         self._named: dict[str, list[GrowingSeries]] = {}
         self._rounds: dict[str, list[Round]] = {}
-        self._present: dict[str, dict[str, list[Header]]] = {}
+        self._present: dict[str, dict[str, tuple[Header, ...]]] = {}
         self._headers = Headers()
         self._columns: dict[Header, _Columns] = {}
         self._unflushed: list[Round] = []
@@ -125,15 +125,17 @@ class Recorder:
         present = self._present.setdefault(round_.source, {})
         nothing = Timed((), round_.tick)
         for member in sorted(present.keys() | samples.keys()):
-            given, before = samples.get(member, nothing), present.get(member, [])
-            found = self._add_rows(given.rows)
-            now = present[member] = found if given.present is None else list(given.present)
-            if now != before or not (given.present is None or set(found).issubset(now)):
+            given = samples.get(member, nothing)
+            if given is UNCHANGED:
+                continue
+            before, found = present.get(member, ()), self._add_rows(given.rows)
+            now = present[member] = found if given.present is None else given.present
+            if now != before or (found != now and not set(found).issubset(now)):
                 self._mark_gone([*before, *found], now, given.at)
         past.append(round_)
         self._unflushed.append(round_)
 
-    def _add_rows(self, rows: Sequence[Row]) -> list[Header]:
+    def _add_rows(self, rows: Sequence[Row]) -> tuple[Header, ...]:
         """Append rows; gives their headers."""
         headers = []
         for row in rows:
@@ -145,7 +147,7 @@ class Recorder:
             if columns not in self._touched_columns:
                 self._touched_columns.add(columns)
                 self._touched.update(dict.fromkeys(columns.series))
-        return headers
+        return tuple(headers)
 
     def _learnt(self, header: Header) -> _Columns:
         if len(self._columns) >= MOST_HEADERS:
@@ -208,7 +210,10 @@ class Recorder:
         shared: dict[bytes, tuple[int, ...]] = {}
 
         def whole(one: GrowingSeries) -> Series:
-            return Series(one.labels, shared.setdefault(one.times.tobytes(), tuple(one.times)), tuple(one.values))
+            instants = one.times.tobytes()
+            if instants not in shared:
+                shared[instants] = tuple(one.times)
+            return Series(one.labels, shared[instants], tuple(one.values))
 
         return Samples(
             rounds={source: tuple(rounds) for source, rounds in self._rounds.items()},

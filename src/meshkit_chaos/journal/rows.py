@@ -71,6 +71,9 @@ class Timed(Struct, frozen=True, gc=False):
                 yield labels, row.time, value
 
 
+UNCHANGED: Final = Timed((), 0)
+"""Of a member that was not scraped anew: it has what it had."""
+
 MOST_HEADERS: Final = 4_096
 """So many are remembered; a mesh whose series come and go for ever must not fill the memory."""
 

@@ -10,28 +10,30 @@ interval make one round. Samples that come too late make the next one doubtful: 
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections import deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from itertools import repeat
+from itertools import chain, repeat
+from operator import attrgetter
 from statistics import median
 from typing import Final
 
 from msgspec import Struct
 
-from meshkit_chaos.journal.rows import Header, Headers, Row, Timed
+from meshkit_chaos.journal.rows import UNCHANGED, Header, Headers, Row, Timed
 from meshkit_chaos.journal.samples import Round
 from meshkit_chaos.measure.belonging import Belonging, OwnSeries
 from meshkit_chaos.measure.row_buffer import RowBuffer
 from meshkit_chaos.measure.rules import RULE, Rules
 from meshkit_chaos.measure.scrape import SCRAPE
 from meshkit_chaos.measure.source import RawSeries
-from meshkit_chaos.measure.targets import COMMON, ScrapeTarget, Targets
+from meshkit_chaos.measure.targets import COMMON, ScrapeColumns, ScrapeTarget, Targets
 from meshkit_chaos.promql.series import Labels
 
 _PARTS: Final = 8
+_NEVER: Final = -(2**63)
 _UNSEEN: Final = "the source has no sample of it in this interval"
 _WITHOUT_UP: Final = "it was not scraped in this interval (it has no up)"
+_DOWN: Final = "its scrape failed (up is not 1)"
 _SILENT: Final = 1.5
 """So many intervals without any scrape make a round of their own, in which nobody was seen."""
 _PATIENCE: Final = 2
@@ -67,11 +69,11 @@ class ClockMap:
 
 
 class _Event(Struct, frozen=True, gc=False):
-    """A row, and whose it is. ``targets``: those whose scrape it is."""
+    """A row, and whose it is. ``scrapes``: the targets whose scrape it is."""
 
     member: str
     row: Row
-    targets: tuple[ScrapeTarget, ...]
+    scrapes: ScrapeColumns
 
 
 @dataclass(slots=True)
@@ -80,16 +82,27 @@ class _Exported:
 
     by_target: dict[ScrapeTarget, tuple[Header, ...]] = field(default_factory=dict)
     coming: list[Row] = field(default_factory=list)
+    _scraped: tuple[Header, ...] = ()
 
     def scraped(self, targets: Iterable[ScrapeTarget]) -> None:
         """What has come is what these targets have now."""
-        self.by_target.update(dict.fromkeys(targets, tuple(dict.fromkeys(row.header for row in self.coming))))
-        self.coming = []
+        rows, self.coming = self.coming, []
+        headers = (rows[0].header,) if len(rows) == 1 else tuple(dict.fromkeys(row.header for row in rows))
+        for target in targets:
+            if self.by_target.get(target) != headers:
+                self.by_target[target] = headers
+                self._scraped = tuple(dict.fromkeys(chain.from_iterable(self.by_target.values())))
 
     @property
     def headers(self) -> tuple[Header, ...]:
-        several = (header for headers in self.by_target.values() for header in headers)
-        return tuple(dict.fromkeys([*several, *(row.header for row in self.coming)]))
+        if not self.coming:
+            return self._scraped
+        return tuple(dict.fromkeys([*self._scraped, *(row.header for row in self.coming)]))
+
+
+def _just_before(tick: int) -> int:
+    """When what a round misses is marked as gone: it may have a sample at the very tick, which is of the next round."""
+    return tick - 1
 
 
 def _teller(known: OwnSeries) -> str:
@@ -105,7 +118,7 @@ class Assembler:
         self._begin = self._border = self._newest = begin
         self._headers = Headers()
         members = tuple(schedule.members.values())
-        self._shelves = {member: RowBuffer(self._headers, kept=schedule.every) for member in (COMMON, *members)}
+        self._shelves = {member: RowBuffer(self._headers, kept=schedule.every) for member in (*members, COMMON)}
         self._exported = {member: _Exported() for member in members}
         self._rules = Rules(self._headers, every=schedule.every)
         self._carried: list[_Event] = []
@@ -113,7 +126,10 @@ class Assembler:
         self._known = False
         self._began = False
         self._late = 0
-        self._spacings: deque[int] = deque(maxlen=30)
+        # How the members stood in the last round, and until when that holds for one that is not scraped anew.
+        self._since: dict[str, int] = {}
+        self._failed: dict[str, str] = {}
+        self._holds_until: dict[str, int] = {}
         self.belonging = Belonging(schedule.member_label, schedule.members, selected=schedule.selected)
         self.targets = Targets(members, every=schedule.every)
 
@@ -177,6 +193,7 @@ class Assembler:
         if until <= self._border:
             return
         events, self._border, self._began = self._events(until), until, True
+        self._holds_until.clear()  # what was fetched meanwhile may have told of other targets
         for group in self._groups(events, part):
             tick = group[-1].row.time
             if self._is_known(group, tick):
@@ -189,7 +206,7 @@ class Assembler:
     def _is_known(self, group: Sequence[_Event], tick: int) -> bool:
         """Whether rounds may be made: every member was scraped once, or had the time for it."""
         if not self._known and tick >= self._begin:
-            scraped = {target for event in (*self._early, *group) for target in event.targets}
+            scraped = {target for event in (*self._early, *group) for target in event.scrapes.targets}
             self._known = self.targets.complete_with(scraped) or tick >= self._begin + _PATIENCE * self._schedule.every
         return self._known
 
@@ -213,7 +230,7 @@ class Assembler:
             for member, shelf in self._shelves.items()
             for row in shelf.take_until(until)
         ]
-        return sorted(found, key=lambda event: (event.row.time, event.member == COMMON))
+        return sorted(found, key=attrgetter("row.time"))  # stable, and the common shelf is the last
 
     def _groups(self, events: Iterable[_Event], part: int) -> Iterator[list[_Event]]:
         """Each ends with a scrape, and holds none of a target's twice. What comes behind the last one waits for the next."""
@@ -222,81 +239,89 @@ class Assembler:
         scraped: set[ScrapeTarget] = set()
         slot = 0
         for event in events:
-            if not event.targets:
+            targets = event.scrapes.targets
+            if not targets:
                 behind.append(event)
                 continue
             now = (event.row.time - self._begin) // part
-            if scraped and (now != slot or not scraped.isdisjoint(event.targets)):
+            if scraped and (now != slot or not scraped.isdisjoint(targets)):
                 yield group
                 group, scraped = [], set()
             slot = now
-            scraped.update(event.targets)
-            group += [*behind, event]
-            behind = []
+            scraped.update(targets)
+            if behind:
+                group += behind
+                behind = []
+            group.append(event)
         if scraped:
             yield group
             group = []
         self._carried = [*group, *behind]
 
     def _take_in(self, event: _Event) -> None:
-        """Learn from a row what is there, and how scrapes went."""
-        row, member = event.row, event.member
-        if member == COMMON:
-            self._rules.take(row)
-        exported = [self._exported[member]] if member != COMMON else self._without_own_target(event)
-        since = min((one.time for several in exported for one in several.coming), default=row.time)
-        self.targets.scraped(row, member, since=min(since, row.time))
-        for target in event.targets:
-            if target.before is not None:
-                self._spacings.append(row.time - target.before)
-        for one in exported:
-            one.coming.append(row) if member != COMMON else None
-            if event.targets:
-                one.scraped(event.targets)
+        """Learn from a member's row what is there, and how scrapes went."""
+        exported = self._exported[event.member]
+        exported.coming.append(event.row)
+        if event.scrapes.targets:
+            self.targets.scraped(event.row, event.scrapes, since=exported.coming[0].time)
+            exported.scraped(event.scrapes.targets)
 
-    def _without_own_target(self, event: _Event) -> list[_Exported]:
-        if not event.targets:
-            return []
-        return [one for member, one in self._exported.items() if not self.targets.has_own(member)]
+    def _take_in_common(self, event: _Event) -> None:
+        """The same from a row of nobody's: a scrape in it is of all members without a target of their own."""
+        self._rules.take(event.row)
+        if event.scrapes.targets:
+            behind = [one for member, one in self._exported.items() if not self.targets.has_own(member)]
+            since = min([event.row.time, *(row.time for one in behind for row in one.coming)])
+            self.targets.scraped(event.row, event.scrapes, since=since)
+            for one in behind:
+                one.scraped(event.scrapes.targets)
+            self._holds_until.clear()
+
+    def _look_at(self, member: str, tick: int) -> int:
+        """Note how a member stands; gives the instant at which that was seen."""
+        standing = self.targets.standing(member, tick)
+        if standing is None:
+            self._failed[member] = _WITHOUT_UP if self._exported[member].coming else _UNSEEN
+            self._exported[member] = _Exported()
+            self._since.pop(member, None)
+            self._holds_until.pop(member, None)
+            return _just_before(tick)
+        self._since[member], self._holds_until[member] = standing.since, standing.until
+        if standing.well:
+            self._failed.pop(member, None)
+        else:
+            self._failed[member] = _DOWN
+        return standing.at
 
     def _round(self, group: Sequence[_Event], tick: int, mapping: ClockMap, doubt: str) -> tuple[Round, dict[str, Timed]]:
+        """Only members that were scraped or are overdue are looked at: of a large mesh, a round has news of a few."""
+        rows: dict[str, list[Row]] = {}
         for event in group:
-            self._take_in(event)
-        started, self._newest = self._newest, tick
-        failed: dict[str, str] = {}
-        samples: dict[str, Timed] = {}
-        since: list[int] = []
-        rows = self._rows(group, mapping)
-        for member in self._exported:
-            standing = self.targets.standing(member, tick)
-            if standing.since is None:
-                failed[member] = _WITHOUT_UP if self._exported[member].coming else _UNSEEN
-                self._exported[member] = _Exported()
+            if event.member == COMMON:
+                self._take_in_common(event)
             else:
-                since.append(standing.since)
-                if standing.failure:
-                    failed[member] = standing.failure
-            at = tick if standing.at is None else standing.at
-            samples[member] = Timed(rows.get(member, ()), mapping.ours(at), self._exported[member].headers)
-        samples[COMMON] = Timed(rows.get(COMMON, ()), mapping.ours(tick), self._rules.there(tick))
-        until = max([tick, *(target.until for event in group for target in event.targets)])
+                self._take_in(event)
+            row = event.row
+            rows.setdefault(event.member, []).append(Row(row.time - mapping.offset, row.header, row.values))
+        started, self._newest = self._newest, tick
+        samples = dict.fromkeys(self._exported, UNCHANGED)
+        for member in self._exported:
+            if member in rows or tick > self._holds_until.get(member, _NEVER):
+                at = self._look_at(member, tick)
+                samples[member] = Timed(rows.get(member, ()), at - mapping.offset, self._exported[member].headers)
+        samples[COMMON] = Timed(rows.get(COMMON, ()), mapping.ours(_just_before(tick)), self._rules.there(tick))
+        until = max([tick] + [target.until for event in group for target in event.scrapes.targets])
         round_ = Round(
             source=SCRAPE,
             tick=mapping.ours(tick),
-            start=mapping.ours(min(since, default=started)) - mapping.error,
+            start=mapping.ours(min(self._since.values(), default=started)) - mapping.error,
             end=mapping.ours(until) + mapping.error,
-            failed=failed,
-            doubt="; ".join(text for text in (doubt, self._lateness()) if text),
+            failed={member: self._failed[member] for member in self._exported if member in self._failed}
+            if self._failed
+            else {},
+            doubt="; ".join(filter(None, (doubt, self._lateness()))),
         )
         return round_, samples
-
-    def _rows(self, events: Iterable[_Event], mapping: ClockMap) -> dict[str, list[Row]]:
-        """By member, in our time."""
-        found: dict[str, list[Row]] = {}
-        for event in events:
-            row = event.row
-            found.setdefault(event.member, []).append(Row(mapping.ours(row.time), row.header, row.values))
-        return found
 
     def _lateness(self) -> str:
         late, self._late = self._late, 0
@@ -307,7 +332,7 @@ class Assembler:
 
     def slower_spacing(self) -> int | None:
         """The usual time between two scrapes of a member, in ns, where it is longer than was said."""
-        if len(self._spacings) < _FEWEST_SPACINGS:
+        if len(self.targets.spacings) < _FEWEST_SPACINGS:
             return None
-        usual = int(median(self._spacings))
+        usual = int(median(self.targets.spacings))
         return usual if usual > self._schedule.every * _ODD_SPACING else None

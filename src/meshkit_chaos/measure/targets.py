@@ -8,9 +8,12 @@ their own (several behind one, told apart by a label of their series) are what t
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from typing import Final
+
+from msgspec import Struct
 
 from meshkit_chaos.journal.rows import MOST_HEADERS, Header, Row
 from meshkit_chaos.promql.series import Labels, label
@@ -28,7 +31,7 @@ _LATE: Final = 1.5
 class ScrapeTarget:
     """``at``: when it was last scraped, ``until``: when that had ended; ``since``: the oldest instant that its samples bear.
 
-    ``well``: whether it gave its metrics. ``before``: when it was scraped the time before.
+    ``well``: whether it gave its metrics.
     """
 
     job: str
@@ -36,37 +39,41 @@ class ScrapeTarget:
     since: int = 0
     until: int = 0
     well: bool = False
-    before: int | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class _Sight:
+class ScrapeColumns(Struct, frozen=True):
     """What rows of a header tell of: which targets, at which places; where, how long the scrape took."""
 
     targets: tuple[ScrapeTarget, ...]
-    ups: tuple[int, ...]
+    ups: tuple[tuple[int, ScrapeTarget], ...]
     tooks: tuple[int, ...]
 
 
-@dataclass(frozen=True, slots=True)
-class Standing:
-    """How a member stands. ``since``: the oldest instant of a sample in use; ``at``: its last scrape. None: it has none."""
+class Standing(Struct, frozen=True, gc=False):
+    """How a member stands. ``since``: the oldest instant of a sample in use; ``at``: its last scrape.
 
-    since: int | None = None
-    at: int | None = None
-    failure: str = ""
+    ``well``: whether all its targets gave their metrics. ``until``: how long this holds without another scrape.
+    """
+
+    since: int
+    at: int
+    well: bool
+    until: int
 
 
 class Targets:
-    """Those of one mesh. ``every``: the time between two scrapes, in ns."""
+    """Those of one mesh. ``every``: the time between two scrapes, in ns; ``spacings``: what it lately was."""
 
     def __init__(self, members: Collection[str], *, every: int) -> None:
         self._every = every
+        self._patience = int(_LATE * every)
         self._members = tuple(members)
         self._known: dict[str, dict[Labels, ScrapeTarget]] = {member: {} for member in (COMMON, *members)}
-        self._sights: dict[tuple[str, Header], _Sight] = {}
+        self._sights: dict[tuple[str, Header], ScrapeColumns] = {}
+        self._counted: dict[str, Sequence[ScrapeTarget]] = {}
         self._jobs: set[str] = set()
         self._has_ups = False
+        self.spacings: deque[int] = deque(maxlen=30)
         self._places: set[tuple[str, str]] = set()
 
     def learn(self, name: str, labels: Labels) -> None:
@@ -74,6 +81,7 @@ class Targets:
         if name == UP:
             self._has_ups = True
         if name not in ABOUT_SCRAPES:
+            self._counted.clear()
             self._jobs.add(label(labels, "job"))
             self._places.add((label(labels, "job"), label(labels, "instance")))
 
@@ -82,14 +90,11 @@ class Targets:
         """Job and instance of what has series of members none of which has a target of its own."""
         return () if self._has_ups else tuple(sorted(self._places))
 
-    def of(self, header: Header, member: str) -> tuple[ScrapeTarget, ...]:
-        """The targets that rows of a header tell of."""
-        return self._sight(header, member).targets
-
     def has_own(self, member: str) -> bool:
         return bool(self._known[member])
 
-    def _sight(self, header: Header, member: str) -> _Sight:
+    def of(self, header: Header, member: str) -> ScrapeColumns:
+        """The targets that rows of a header tell of."""
         sight = self._sights.get((member, header))
         if sight is None:
             if len(self._sights) >= MOST_HEADERS:
@@ -98,15 +103,20 @@ class Targets:
             ups = header.places(UP)
             whole = [header.labels[place] for place in ups]
             targets = tuple(known.setdefault(labels, ScrapeTarget(label(labels, "job"))) for labels in whole)
-            sight = self._sights[member, header] = _Sight(targets, ups, header.places(TOOK))
+            sight = self._sights[member, header] = ScrapeColumns(
+                targets, tuple(zip(ups, targets, strict=True)), header.places(TOOK)
+            )
+            self._counted.clear()
         return sight
 
-    def scraped(self, row: Row, member: str, *, since: int) -> None:
+    def scraped(self, row: Row, columns: ScrapeColumns, *, since: int) -> None:
         """Take in the scrapes that a row tells of. ``since``: the oldest instant that their samples bear."""
-        sight = self._sight(row.header, member)
-        took = max((self._lasting(row.values[place]) for place in sight.tooks), default=0)
-        for place, target in zip(sight.ups, sight.targets, strict=True):
-            target.before = target.at if target.at >= 0 else None
+        took = 0
+        for place in columns.tooks:
+            took = max(took, self._lasting(row.values[place]))
+        for place, target in columns.ups:
+            if target.at >= 0:
+                self.spacings.append(row.time - target.at)
             target.at, target.since, target.well = row.time, since, row.values[place] == 1
             # A sample bears the instant at which its scrape began; the value is of some moment until its end.
             target.until = row.time + took
@@ -117,17 +127,25 @@ class Targets:
         return round(lasted) if 0 <= lasted <= 2 * self._every else self._every
 
     def _counting(self, member: str) -> Sequence[ScrapeTarget]:
-        own = tuple((self._known[member] or self._known[COMMON]).values())
-        return [target for target in own if target.job in self._jobs] or own
+        if member not in self._counted:
+            own = tuple((self._known[member] or self._known[COMMON]).values())
+            self._counted[member] = [target for target in own if target.job in self._jobs] or own
+        return self._counted[member]
 
     def complete_with(self, scraped: Collection[ScrapeTarget]) -> bool:
         """Whether every member was scraped, if these were."""
         return all(any(target.at >= 0 or target in scraped for target in self._counting(member)) for member in self._members)
 
-    def standing(self, member: str, now: int) -> Standing:
-        """At an instant, by the scrapes before it."""
-        recent = [target for target in self._counting(member) if now - target.at <= _LATE * self._every]
-        if not recent:
-            return Standing()
-        failure = "" if all(target.well for target in recent) else "its scrape failed (up is not 1)"
-        return Standing(min(target.since for target in recent), max(target.at for target in recent), failure)
+    def standing(self, member: str, now: int) -> Standing | None:
+        """At an instant, by the scrapes before it; None where it has no recent one."""
+        found = None
+        for target in self._counting(member):
+            until = target.at + self._patience
+            if now <= until:
+                one = Standing(target.since, target.at, target.well, until)
+                found = one if found is None else _together(found, one)
+        return found
+
+
+def _together(one: Standing, other: Standing) -> Standing:
+    return Standing(min(one.since, other.since), max(one.at, other.at), one.well and other.well, min(one.until, other.until))
