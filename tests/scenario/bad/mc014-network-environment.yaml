@@ -3,5 +3,4 @@ name: mesh
 kind: process
 network: {mtu: 100, backend: magic}
 members: [node-1]
-levers: {}
-observe: {up: {tcp: {address: "localhost:1"}}}
+command: [meshd]
