@@ -1,0 +1,82 @@
+"""A kind that the product has never heard of needs its own files and one line in the table, and nothing else."""
+
+import json
+import re
+import shutil
+from pathlib import Path
+
+import pytest
+from thread_mesh.driver import Member, marked
+
+import meshkit_chaos
+from meshkit_chaos.cli.app import run
+from meshkit_chaos.run.recovery import read_facts
+from meshkit_chaos.scenario.kinds.table import KINDS, KindHome
+
+MESH = "{version: 1, name: few, kind: threads, members: [a, b, c], answer: hello}"
+SCENARIOS = """
+version: 1
+environment: mesh.yaml
+indicators:
+  answers: {probe: {http: {url: "http://${member.host}/"}, every: 100ms, timeout: 5s, need: all}}
+scenarios:
+  - id: one-ends
+    title: A thread answers again
+    steady_state: {for: 1s, within: 30s, indicators: [answers]}
+    steps: [{fault: kill, target: {count: 1}, hold: 1s}]
+    objectives: [{recover: answers, within: 20s, settle: 400ms}]
+    rollback: {within: 20s, verify: [answers]}
+"""
+
+
+@pytest.fixture(autouse=True)
+def project(tmp_path, monkeypatch):
+    monkeypatch.setitem(KINDS, "threads", KindHome("thread_mesh", "thread_mesh"))
+    monkeypatch.setenv("MESHKIT_CHAOS_STATE", str(tmp_path / "state"))
+    monkeypatch.chdir(tmp_path)
+    Path("mesh.yaml").write_text(MESH)
+    Path("chaos-scenarios.yaml").write_text(SCENARIOS)
+
+
+def test_it_is_linted_planned_run_reported_and_recovered(capsys):
+    """Every command takes it; a record that breaks off under the fault is recovered, with or without the mesh's state."""
+    for command in ("lint", "plan", "run --out out", "report out"):
+        assert run(command.split()) == 0, capsys.readouterr()
+    assert "few (threads)" in Path("out/report.html").read_text()
+    (journal,) = Path("out").rglob("journal.jsonl")
+    started = read_facts(journal.parent).started
+    assert started.plan.environment.settings == {"answer": "hello"}
+    assert not marked(started.run)
+
+    whole = journal.read_text()
+    for _ in ("with its state", "without"):
+        journal.write_text(whole[: whole.index("\n", whole.index('"fault.injected"')) + 1])
+        Member(started.run + "a", "hello").start()
+        assert run(["recover", "out"]) == 0, capsys.readouterr()
+        assert not marked(started.run)
+        shutil.rmtree(journal.parent / "environment", ignore_errors=True)
+
+
+def test_it_is_granted_nothing_that_it_did_not_say(capsys):
+    """It names no lever that pauses, so that fault is refused."""
+    Path("chaos-scenarios.yaml").write_text(SCENARIOS.replace("fault: kill", "fault: pause"))
+    assert run(["plan"]) == 2
+    assert "needs the levers pause, resume, which threads lacks" in capsys.readouterr().out
+
+
+def test_its_keys_are_its_own(capsys):
+    """The schema has them, and another kind that uses one is told whose it is."""
+    assert run(["schema", "environment"]) == 0
+    keys = json.loads(capsys.readouterr().out)["properties"]
+    assert (keys["answer"]["default"], keys["kind"]["enum"][-1]) == ("ok", "threads")
+    Path("mesh.yaml").write_text(MESH.replace("threads", "simulated"))
+    assert run(["lint"]) == 4
+    assert "'answer' does not fit kind: simulated; it belongs to kind: threads" in "".join(capsys.readouterr())
+
+
+def test_nobody_asks_for_a_kind_by_name():
+    """Outside the homes of kinds, no line compares an environment's kind with a name."""
+    names = "|".join(KINDS)
+    asks = re.compile(rf'kind (==|!=|in|not in) [({{]?"({names})"|case "({names})"')
+    sources = (file for file in Path(meshkit_chaos.__file__).parent.rglob("*.py") if "kinds" not in file.parts)
+    assert not [file for file in sources if asks.search(file.read_text(encoding="utf-8"))]

@@ -1,0 +1,131 @@
+"""Threads as members: how they are started, ended and looked at. A thread's name bears the environment's marker."""
+
+import os
+import threading
+from http.server import BaseHTTPRequestHandler, HTTPServer
+
+import httpx2
+
+from meshkit_chaos.clock import boot_id
+from meshkit_chaos.environments.kinds.driver import Driver
+from meshkit_chaos.environments.secrets import Secrets
+from meshkit_chaos.environments.state import EnvironmentState, save_state
+from meshkit_chaos.faults import Kill, MemberState
+from meshkit_chaos.journal.events import MemberUp
+from meshkit_chaos.plan import capabilities_of
+from meshkit_chaos.slo import CheckResult
+
+from .kind import ThreadSettings
+
+
+class Answering(BaseHTTPRequestHandler):
+    def do_GET(self):
+        self.send_response_only(200)
+        self.end_headers()
+        self.wfile.write(threading.current_thread().answer.encode())
+
+
+class Member(threading.Thread):
+    def __init__(self, name, answer):
+        super().__init__(name=name, daemon=True)
+        self.answer = answer
+        self.server = HTTPServer(("127.0.0.1", 0), Answering)
+
+    def run(self):
+        with self.server:
+            self.server.serve_forever(0.01)
+
+    def end(self):
+        self.server.shutdown()
+        self.join()
+
+
+def marked(marker):
+    """The threads of one environment, by member."""
+    return {one.name.removeprefix(marker): one for one in threading.enumerate() if one.name.startswith(marker)}
+
+
+def end_all(marker):
+    for thread in marked(marker).values():
+        thread.end()
+    return tuple(f"thread {name} is still there" for name in marked(marker))
+
+
+class ThreadMesh:
+    data_folder = ""
+    same_boot = True
+
+    def __init__(self, state, folder):
+        self.state, self.marker, self.secrets = state, state.marker, Secrets.of(state.description)
+        self._folder = folder
+        self._names = self.capabilities().members
+        self._answer = state.description.settings_as(ThreadSettings).answer
+        self._client = httpx2.AsyncClient(trust_env=False)
+
+    def capabilities(self):
+        return capabilities_of(self.state.description)
+
+    async def deploy(self):
+        save_state(self._folder, self.state)
+        for name in self._names:
+            Member(self.marker + name, self._answer).start()
+        return await self.members()
+
+    async def members(self):
+        return tuple(MemberUp(name=name, pid=0, binary="", binary_digest="", configuration_digest="") for name in self._names)
+
+    async def pull(self, call):
+        thread = marked(self.marker).get(call.member)
+        if isinstance(call, Kill) and thread is not None:
+            thread.end()
+        elif not isinstance(call, Kill) and thread is None:
+            Member(self.marker + call.member, self._answer).start()
+
+    async def observe(self):
+        return {name: MemberState(up=name in marked(self.marker), paused=False) for name in self._names}
+
+    async def check(self, member, check, within):
+        """Every check asks the one thing that a thread can answer."""
+        try:
+            port = marked(self.marker)[member].server.server_port
+            answer = await self._client.get(f"http://127.0.0.1:{port}", timeout=within.seconds)
+        except (KeyError, httpx2.HTTPError):
+            return CheckResult(ok=False, detail="no answer")
+        return CheckResult(ok=answer.text == self._answer, detail=answer.text)
+
+    def scrape_targets(self):
+        return {}
+
+    def client(self):
+        return self._client
+
+    async def teardown(self):
+        return end_all(self.marker)
+
+    async def close(self):
+        await self._client.aclose()
+
+
+class ThreadDriver(Driver):
+    watched = False
+
+    def planned(self, request):
+        state = EnvironmentState(
+            id=request.id,
+            marker=request.marker,
+            owner=os.getuid(),
+            boot=boot_id(),
+            data="",
+            description=request.description,
+            members=(),
+        )
+        return ThreadMesh(state, request.folder)
+
+    def open(self, state, folder):
+        return ThreadMesh(state, folder)
+
+    async def sweep(self, description, *, marker, data):
+        return end_all(marker)
+
+
+DRIVER = ThreadDriver()

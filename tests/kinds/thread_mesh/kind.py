@@ -1,0 +1,17 @@
+"""What can be done to threads."""
+
+from msgspec import Struct
+
+from meshkit_chaos.scenario.kinds.kind import EnvironmentKind
+
+
+class ThreadSettings(Struct, frozen=True, kw_only=True):
+    answer: str = "ok"
+
+
+class ThreadKind(EnvironmentKind):
+    def levers(self, description):
+        return ("kill", "start")
+
+
+KIND = ThreadKind()

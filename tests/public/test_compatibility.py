@@ -1,0 +1,49 @@
+"""What docs/compatibility.md promises, held against the real source of earlier releases."""
+
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+pytestmark = pytest.mark.slow
+
+HERE = Path(__file__).parent
+ROOT = HERE.parents[1]
+RELEASES = ("debb4f9", "644d3fd2")
+"""The first one, and the last before environments were sorted by kind."""
+
+
+@pytest.fixture(scope="module", params=RELEASES)
+def released(request, tmp_path_factory):
+    packed = subprocess.run(["git", "archive", request.param, "src"], cwd=ROOT, capture_output=True, check=False)
+    if packed.returncode != 0:
+        pytest.skip(f"git has no {request.param} here: the checkout is shallow, or there is none")
+    folder = tmp_path_factory.mktemp("released")
+    subprocess.run(["tar", "-x"], input=packed.stdout, cwd=folder, check=True)
+    return folder
+
+
+def printed(version, folder, program, *arguments):
+    variables = {**os.environ, "PYTHONPATH": str(version / "src"), "MESHKIT_CHAOS_STATE": str(folder / "state")}
+    done = subprocess.run(
+        [sys.executable, HERE / program, *arguments], cwd=folder, env=variables, capture_output=True, text=True, check=False
+    )
+    assert done.returncode == 0, done.stderr
+    return set(done.stdout.splitlines())
+
+
+def test_no_public_name_is_lost(released, tmp_path):
+    """Every command, option, key of a document and Python name of an earlier release is still there."""
+    before = printed(released, tmp_path, "surface.py")
+    assert {"meshkit-chaos gate check --format json", "environment.kind = attached", "conformance.Case.open"} <= before
+    assert sorted(before - printed(ROOT, tmp_path, "surface.py")) == []
+
+
+def test_a_users_program_goes_on_working(released, tmp_path):
+    """What it stored and started under an earlier release, it uses under this one."""
+    printed(released, tmp_path, "users_program.py", "store")
+    assert list(tmp_path.glob("state/environments/sleepers"))
+    printed(ROOT, tmp_path, "users_program.py", "use")
+    assert not list(tmp_path.glob("state/environments/sleepers"))
