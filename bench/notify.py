@@ -1,26 +1,29 @@
 """A storm of pipelines: so many at once report failures of five causes into a real PostgreSQL, and all of them send.
 
-``python bench/notify.py [--pipelines 1000] [--processes 4] [--threads 12] [--sqlite]``. Needs the apt package postgresql,
-unless ``--sqlite``. The tracker and the chat are the fakes of the tests, which check every request. Nothing is asserted but
-that all came.
+``python bench/notify.py [--pipelines 1000] [--processes 4] [--threads 12] [--sqlite] [--bucket]``. Each pipeline is the whole
+of ``notify send`` in a thread, with its own connection. PostgreSQL (apt: postgresql) syncs to disk. With ``--bucket`` each has
+1 MB of evidence, which goes to SeaweedFS. The tracker and the chat are the fakes of the tests. Asserts only that all came.
 """
 
 from __future__ import annotations
 
 import argparse
 import contextlib
+import itertools
 import os
 import sys
 import tempfile
-from collections.abc import Iterator
+from collections import Counter
 from pathlib import Path
 
 TESTS = Path(__file__).parents[1] / "tests"
-sys.path[:0] = [str(TESTS / room) for room in ("deliver", "history", "run")]
+sys.path[:0] = [str(TESTS / room) for room in ("deliver", "history", "pipelines", "run")]
 
-from fake_github import FakeGitHub  # noqa: E402  # the tests' folders come first
+import bucket_server  # noqa: E402  # the tests' folders come first
+from fake_github import FakeGitHub  # noqa: E402  # as above
 from fake_slack import FakeSlack  # noqa: E402  # as above
-from pipeline_storm import CAUSES, ROUTES, TOKENS, Storm, digests_due, prepare, unleash  # noqa: E402  # as above
+from github_steps import children_of  # noqa: E402  # as above
+from pipeline_storm import CAUSES, ROUTES, TOKENS, Storm, prepare, unleash  # noqa: E402  # as above
 from postgres_server import server  # noqa: E402  # as above
 from served import served  # noqa: E402  # as above
 
@@ -31,39 +34,52 @@ def main() -> None:
     parser.add_argument("--processes", type=int, default=4)
     parser.add_argument("--threads", type=int, default=12)
     parser.add_argument("--sqlite", action="store_true")
+    parser.add_argument("--bucket", action="store_true")
     options = parser.parse_args()
-    os.environ.update(TOKENS)
-    with tempfile.TemporaryDirectory() as scratch, database(Path(scratch), sqlite=options.sqlite) as location:
-        folder = Path(scratch)
-        outs = prepare(folder / "outs", options.pipelines)
-        tracker, chat = FakeGitHub(token=TOKENS["TRACKER_TOKEN"], lag_s=1.0), FakeSlack(token=TOKENS["CHAT_TOKEN"])
-        with served(tracker) as tracker_url, served(chat) as chat_url:
-            (folder / "routes.yaml").write_text(ROUTES.format(tracker=tracker_url, chat=chat_url), encoding="utf-8")
-            storm = unleash(location, folder, outs, processes=options.processes, threads=options.threads)
-            tell(storm, tracker, chat, of=options)
-            with digests_due(location, folder):
-                comments = sum(len(issue.comments) for issue in tracker.issues.values())
-                print(f"after the digests: {len(tracker.issues)} tickets, {comments} comments, {len(chat.messages)} messages")
+    tracker, chat = FakeGitHub(token=TOKENS["TRACKER_TOKEN"], lag_s=1.0), FakeSlack(token=TOKENS["CHAT_TOKEN"])
+    with contextlib.ExitStack() as stack:
+        folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
+        location = str(folder / "history") if options.sqlite else stack.enter_context(server(fsync="on"))
+        if options.bucket:
+            os.environ.update(bucket_server.variables(stack.enter_context(bucket_server.server(folder / "bucket"))))
+        artifacts = f"s3://{bucket_server.BUCKET}" if options.bucket else ""
+        outs = prepare(folder / "outs", options.pipelines, ballast=10**6 if options.bucket else 0)
+        routes = ROUTES.format(tracker=stack.enter_context(served(tracker)), chat=stack.enter_context(served(chat)))
+        (folder / "routes.yaml").write_text(routes, encoding="utf-8")
+        where = ("SQLite" if options.sqlite else "PostgreSQL") + (" and a bucket" if options.bucket else "")
+        print(f"{len(outs)} pipelines of {len(CAUSES)} causes, {options.processes * options.threads} at a time, {where}")
+        before = processor_seconds()
+        storm = unleash(location, folder, outs, processes=options.processes, threads=options.threads, artifacts=artifacts)
+        tell(storm, processor_seconds() - before)
+        print(f"tickets, messages        {len(tracker.issues)}, {len(chat.messages)}")
 
 
-@contextlib.contextmanager
-def database(folder: Path, *, sqlite: bool) -> Iterator[str]:
-    if sqlite:
-        yield f"sqlite:///{folder}/h/index.sqlite"
-        return
-    with server() as location:
-        yield location
+def processor_seconds() -> Counter[str]:
+    """Of the pipelines, which have ended, and of each server with all its processes."""
+    spent = Counter(pipelines=os.times().children_user + os.times().children_system)
+    waiting = children_of(os.getpid())
+    while waiting:
+        pid = waiting.pop()
+        with contextlib.suppress(OSError):  # it ended meanwhile
+            name, _, fields = Path(f"/proc/{pid}/stat").read_text().partition("(")[2].rpartition(")")
+            spent[name] += sum(map(int, fields.split()[11:15])) / os.sysconf("SC_CLK_TCK")
+            waiting += children_of(pid)
+    return spent
 
 
-def tell(storm: Storm, tracker: FakeGitHub, chat: FakeSlack, *, of: argparse.Namespace) -> None:
-    where = "SQLite" if of.sqlite else "PostgreSQL"
-    print(f"{storm.pipelines} pipelines of {len(CAUSES)} causes, {of.processes * of.threads} at a time, {where}")
-    print(f"all done after              {storm.pipelines_s:8.1f} s   {storm.pipelines / storm.pipelines_s:.1f} pipelines/s")
-    print(f"last delivery after         {storm.last_s:8.1f} s")
-    print(f"tickets, messages           {len(tracker.issues):8} {len(chat.messages)}   (beside {storm.pipelines} each)")
-    superseded = sum(one.delivery.state == "superseded" for one in storm.entries)
-    print(f"digests decided, replaced   {superseded:8}")
-    print(f"requests                    {len(tracker.asked):8} to the tracker")
+def tell(storm: Storm, processor: Counter[str]) -> None:
+    count, fifth = len(storm.ends), max(len(storm.ends) // 5, 1)
+    marks = [0.0, *storm.ends[fifth - 1 :: fifth]]
+    rates = ", ".join(f"{fifth / (end - begin):.1f}" for begin, end in itertools.pairwise(marks))
+    each = Counter({name: value / count for name, value in storm.spent.items()})
+    shares = ", ".join(f"{name} {1000 * seconds / count:.0f}" for name, seconds in processor.items())
+    print(f"pipelines a second       {count / storm.ends[-1]:.1f}   (by fifths: {rates})")
+    print(f"last first message       {storm.last_s:.1f} s")
+    print(f"processor for each       {1000 * processor.total() / count:.0f} ms   ({shares})")
+    print(f"statements for each      {each['statements']:.1f}, {each['locked_statements']:.1f} of them under the lock")
+    print(
+        f"under the lock           {1000 * each['locked_s']:.0f} ms, {1000 * each['locked_processor_s']:.1f} ms of its processor"
+    )
 
 
 if __name__ == "__main__":

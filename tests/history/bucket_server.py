@@ -71,6 +71,12 @@ def server(folder: Path) -> Iterator[str]:
                 left.unlink(missing_ok=True)
 
 
+def variables(address: str) -> dict[str, str]:
+    """What a job's environment says of a server."""
+    keys = {"AWS_ACCESS_KEY_ID": KEY, "AWS_SECRET_ACCESS_KEY": SECRET}
+    return {"AWS_ENDPOINT": address, "AWS_ALLOW_HTTP": "true", "AWS_REGION": "us-east-1", **keys}
+
+
 def make_bucket(filer: str, process: subprocess.Popen[bytes], log: Path) -> None:
     """Ask until it is made: the server answers errors for a while after it began to listen."""
     if not _until(lambda client: client.post(f"{filer}/buckets/{BUCKET}/").is_success, process):

@@ -22,7 +22,7 @@ def programs() -> Path | None:
 
 
 @contextlib.contextmanager
-def server() -> Iterator[str]:
+def server(**settings: object) -> Iterator[str]:
     """A URL to put a database's name and more behind; everything is gone afterwards."""
     where = programs()
     if where is None:
@@ -39,7 +39,7 @@ def server() -> Iterator[str]:
             [where / "initdb", "--pgdata", data, "--username", "chaos", "--auth", "trust", "--encoding", "UTF8", "--no-sync"],
             check=True, capture_output=True, cwd=folder, env=environment, timeout=300, **as_user,  # type: ignore[call-overload]  # the dict is of one kind or empty
         )  # fmt: skip
-        with _answering(where, data, folder, environment=environment, as_user=as_user) as url:
+        with _answering(where, data, folder, environment=environment, as_user=as_user, **settings) as url:
             yield url
     finally:
         shutil.rmtree(folder, ignore_errors=True)
@@ -64,10 +64,10 @@ def standby(url: str) -> Iterator[str]:
 
 @contextlib.contextmanager
 def _answering(
-    where: Path, data: Path, sockets: Path, *, environment: dict[str, str], as_user: dict[str, object]
+    where: Path, data: Path, sockets: Path, *, environment: dict[str, str], as_user: dict[str, object], **more: object
 ) -> Iterator[str]:
     """The URL of a server over such data, while it runs."""
-    settings = {"listen_addresses": "", "unix_socket_directories": sockets, "max_connections": 300, "fsync": "off"}
+    settings = {"listen_addresses": "", "unix_socket_directories": sockets, "max_connections": 300, "fsync": "off"} | more
     given = [part for name, value in settings.items() for part in ("-c", f"{name}={value}")]
     process = subprocess.Popen(
         [where / "postgres", "-D", data, *given],

@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from bucket_server import BUCKET, KEY, SECRET, server
+from bucket_server import BUCKET, server, variables
 from history_builder import START, crashed, everything, evidence_of, opened, variant, written
 
 from meshkit_chaos.clock import ManualClock
@@ -29,14 +29,7 @@ def address(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
 @pytest.fixture
 def remote(address: str, monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest) -> str:
     """A prefix of its own for every test; the environment says the rest, as in a CI job."""
-    given = {
-        "AWS_ENDPOINT": address,
-        "AWS_ALLOW_HTTP": "true",
-        "AWS_REGION": "us-east-1",
-        "AWS_ACCESS_KEY_ID": KEY,
-        "AWS_SECRET_ACCESS_KEY": SECRET,
-    }
-    for name, value in given.items():
+    for name, value in variables(address).items():
         monkeypatch.setenv(name, value)
     return f"s3://{BUCKET}/{request.node.name.replace('_', '-')}"
 
