@@ -154,6 +154,7 @@ _ABSENT: Final = (b',"dependency":null', b',"same":false', b',"between":null', b
 _PLAN: Final[dict[str, object]] = {"moment": "0s", "aimed": False}
 _SCENARIO: Final[dict[str, object]] = {"spread": "0s"}
 _ENVIRONMENT: Final[dict[str, object]] = {
+    "settings": {},
     "lever_lag": "30s",
     "tls": None,
     "given": [],
