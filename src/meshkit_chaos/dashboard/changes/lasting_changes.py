@@ -52,7 +52,8 @@ class LastingChange(Struct, frozen=True, kw_only=True):
 
     ``marks``: the first run after each step, with a label; ``since``: the day of the first one. ``last``, ``first``: the builds
     just before and just after; ``builds``: the suspected ones, in order; ``compare``: a page that compares the commits.
-    ``besides``: what else changed at that time, in words; then no build is suspected.
+    ``besides``: what else changed at that time, in words; then no build is suspected. ``between``: the invocations of
+    ``last`` and ``first``.
     """
 
     objective: str
@@ -67,6 +68,7 @@ class LastingChange(Struct, frozen=True, kw_only=True):
     since: str
     marks: tuple[tuple[str, str], ...]
     besides: tuple[str, ...] = ()
+    between: tuple[str, str] = ("", "")
 
     @property
     def kind(self) -> Literal["time", "failures"]:
@@ -232,6 +234,7 @@ def _shift(
         since=day(ones[first.at].result.at),
         marks=marks,
         besides=changed,
+        between=(before.invocation, after.invocation),
     )
 
 

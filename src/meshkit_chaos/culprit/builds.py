@@ -1,0 +1,147 @@
+"""Builds of commits: each made once, in a clean worktree, by the environment's own ``binaries``, and kept by digest.
+
+Takes an environment; gives the same environment with the binaries of a commit. Binaries that do not come from the repository
+stay what they are. Refuses an environment of which no commit could change anything.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import shutil
+from collections.abc import Callable, Mapping
+from pathlib import Path
+
+import msgspec
+from msgspec import Struct, structs
+
+from meshkit_chaos.clock import Clock
+from meshkit_chaos.culprit.commits import Commit
+from meshkit_chaos.culprit.repository import SourceRepository
+from meshkit_chaos.culprit.worktrees import Worktrees
+from meshkit_chaos.environments.templates import render
+from meshkit_chaos.errors import CannotRun, UsageError
+from meshkit_chaos.journal.durable import make_folders, sync_folder, write_durably
+from meshkit_chaos.native.build import Workplace, build
+from meshkit_chaos.native.verify import host_platform
+from meshkit_chaos.report.escape import one_line
+from meshkit_chaos.scenario.environment import BinaryDescription, EnvironmentDescription
+from meshkit_chaos.slo.codec import decode, encode
+
+
+class CommitBuild(Struct, frozen=True, kw_only=True):
+    """``digests``: by the names of the binaries. ``problem``: why the commit does not build."""
+
+    digests: dict[str, str] = {}
+    problem: str = ""
+    seconds: float = 0.0
+
+    @property
+    def identity(self) -> str | None:
+        """Equal for builds of the same bytes; None for one that failed."""
+        return None if self.problem else " ".join(digest for _, digest in sorted(self.digests.items()))
+
+
+class BuildRecipe(Struct, frozen=True, kw_only=True):
+    """``varied``: binaries of the repository, with paths from its root. ``fixed``: the others, with absolute paths."""
+
+    varied: tuple[BinaryDescription, ...]
+    fixed: tuple[BinaryDescription, ...]
+
+
+def recipe_of(environment: EnvironmentDescription, repository: SourceRepository, *, folder: Path, at: Commit) -> BuildRecipe:
+    """``folder``: where the environment's document lies in the user's checkout. Raises UsageError."""
+    values = {f"var.{name}": text for name, text in environment.vars.items()}
+    varied, fixed = [], []
+    for binary in environment.binaries.values():
+        file = folder.resolve() / render(binary.path, values)
+        path = repository.inside(file) if binary.build else repository.tracked(file, at)
+        built_in = repository.inside(folder.resolve() / binary.folder) if binary.build else Path()
+        if path is None:
+            fixed.append(structs.replace(binary, path=str(file), sbom=""))
+        elif built_in is None:
+            raise UsageError(
+                f"binary {binary.name} is built in {(folder / binary.folder).resolve()}, which is outside {repository.root}",
+                hint="set its `folder` to one of that repository, so that the build can run in a worktree",
+            )
+        else:
+            varied.append(structs.replace(binary, path=str(path), folder=str(built_in), digest="", sbom=""))
+    if not varied:
+        raise UsageError(
+            f"no binary of environment {environment.name} comes from {repository.root}, so every commit would run the same",
+            hint="say under `binaries:` how the mesh is built; --source names its repository, if that is another one",
+        )
+    return BuildRecipe(varied=tuple(varied), fixed=tuple(fixed))
+
+
+class CommitBuilds:
+    """Kept in ``folder``: a record and the logs of each commit, and each binary once. ``say`` is told when a build begins."""
+
+    def __init__(self, folder: Path, recipe: BuildRecipe, *, worktrees: Worktrees, clock: Clock, say: Callable[[str], None]) -> None:
+        self._recipe, self._worktrees, self._clock, self._say = recipe, worktrees, clock, say
+        self._binaries = folder.absolute() / "sha256"
+        self._records = folder / hashlib.sha256(encode((recipe.varied, host_platform()))).hexdigest()[:12]
+        self._known = {path.stem: made for path in self._records.glob("*.json") if (made := self._read(path))}
+
+    @property
+    def known(self) -> Mapping[str, CommitBuild]:
+        """By commit."""
+        return self._known
+
+    def of(self, commit: Commit) -> CommitBuild:
+        if commit.id not in self._known:
+            self._say(f"building {commit}")
+            self._known[commit.id] = self._build(commit)
+            make_folders(self._records)
+            write_durably(self._records / f"{commit.id}.json", encode(self._known[commit.id]))
+        return self._known[commit.id]
+
+    def needed(self, commit: Commit) -> CommitBuild:
+        """One without which nothing goes on. An earlier failure may have been the machine's, so it is tried again."""
+        if commit.id in self._known and self._known[commit.id].problem:
+            del self._known[commit.id]
+        if problem := self.of(commit).problem:
+            raise CannotRun(f"{commit} does not build: {problem}", hint=f"its logs are in {self._records / commit.id}")
+        return self._known[commit.id]
+
+    def deployed(self, environment: EnvironmentDescription, commit: Commit) -> EnvironmentDescription:
+        """The environment that runs exactly the bytes which this commit gave."""
+        digests = self.of(commit).digests
+        kept = [
+            structs.replace(binary, path=str(self._binaries / digests[binary.name]), digest=digests[binary.name])
+            for binary in self._recipe.varied
+        ]
+        return structs.replace(environment, binaries={binary.name: binary for binary in (*kept, *self._recipe.fixed)})
+
+    def _read(self, path: Path) -> CommitBuild | None:
+        """None if the record is damaged or a binary is gone: then it is built again."""
+        try:
+            made = decode(path.read_bytes(), CommitBuild)
+        except (msgspec.MsgspecError, ValueError):
+            return None
+        return made if all((self._binaries / digest).is_file() for digest in made.digests.values()) else None
+
+    def _build(self, commit: Commit) -> CommitBuild:
+        marked, digests, seconds = self._worktrees.marked, {}, 0.0
+        with self._worktrees.of(commit, purpose="build") as root:
+            place = Workplace(base=root, logs=self._records / commit.id, seen={**os.environ, **marked}, clock=self._clock)
+            for binary in self._recipe.varied:
+                built = build(structs.replace(binary, pass_on=(*binary.pass_on, *marked)), path=binary.path, place=place)
+                seconds += built.seconds
+                if not built.ok or built.facts is None:
+                    problem = one_line(built.problems[0].replace(f"{root}/", ""))
+                    return CommitBuild(problem=f"{binary.name}: {problem}", seconds=seconds)
+                digests[binary.name] = built.facts.digest
+                self._keep(root / binary.path, built.facts.digest)
+        return CommitBuild(digests=digests, seconds=seconds)
+
+    def _keep(self, file: Path, digest: str) -> None:
+        make_folders(self._binaries)
+        partial = self._binaries / ".new"
+        with file.open("rb") as source, partial.open("wb") as copy:
+            shutil.copyfileobj(source, copy)
+            copy.flush()
+            os.fsync(copy.fileno())
+        partial.chmod(0o755)
+        partial.replace(self._binaries / digest)
+        sync_folder(self._binaries)

@@ -1,0 +1,59 @@
+"""Which scenarios a change concerns, by a table from paths to modules. Pure.
+
+A path that the table does not know concerns every scenario, and a scenario without modules is concerned by any module: what
+somebody forgot to write down costs time, and hides nothing.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from fnmatch import fnmatchcase
+
+from meshkit_chaos.errors import DocumentError, Problem
+from meshkit_chaos.scenario.model import Scenario
+from meshkit_chaos.scenario.yaml_positions import Node, compose
+
+ModuleTable = Mapping[str, Sequence[str]]
+_EXAMPLE = 'such as "src/election/": [leadership]'
+
+
+def read_table(data: bytes, *, path: str, modules: Collection[str]) -> ModuleTable:
+    """``modules``: those that scenarios name. Raises DocumentError with every problem."""
+    composed = compose(data, path=path)
+    problems = [problem for problem in composed.problems if problem.severity == "error"]
+    if composed.root is not None:
+        problems += [
+            Problem(path=path, line=node.line, column=node.column, rule="module-table", message=message, hint=hint)
+            for node, message, hint in _mistakes(composed.root, modules)
+        ]
+    if problems or composed.root is None:
+        raise DocumentError(tuple(problems))
+    return dict(composed.root.data)
+
+
+def _mistakes(root: Node, modules: Collection[str]) -> Iterator[tuple[Node, str, str]]:
+    if not isinstance(root.children, dict):
+        yield root, "expected a mapping from paths to lists of modules", _EXAMPLE
+        return
+    for pattern, row in root.children.items():
+        if not isinstance(row.children, list):
+            yield row, f"{pattern} has {row.data!r}; expected a list of modules", f"{_EXAMPLE}, or [] for none"
+            continue
+        for name in row.children:
+            if not isinstance(name.data, str) or name.data not in modules:
+                yield name, f"no scenario has the module {name.data!r}", f"they have: {', '.join(sorted(modules)) or 'none'}"
+
+
+def concerned(scenarios: Sequence[Scenario], table: ModuleTable, paths: Sequence[str]) -> tuple[Scenario, ...]:
+    touched: set[str] = set()
+    for path in paths:
+        rows = [modules for pattern, modules in table.items() if _covers(pattern, path)]
+        if not rows:
+            return tuple(scenarios)
+        touched.update(*rows)
+    return tuple(one for one in scenarios if touched.intersection(one.modules or touched))
+
+
+def _covers(pattern: str, path: str) -> bool:
+    pattern = pattern.removeprefix("./").strip("/")
+    return fnmatchcase(path, pattern) or fnmatchcase(path, f"{pattern}/*")

@@ -1,0 +1,77 @@
+"""The commits between a good and a bad build, and which of them contains which. Pure.
+
+A commit is known by its position: the good one is 0, parents come before their children, and the bad one is last. A set of
+commits is an integer with one bit for each position, because a search intersects thousands of them for every run.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Final, TypeAlias
+
+from msgspec import Struct
+
+CommitSet: TypeAlias = int
+GOOD: Final = 0
+
+
+class Commit(Struct, frozen=True, kw_only=True):
+    """A commit as git has it. ``reverts``: the commit that its message says it takes back."""
+
+    id: str
+    parents: tuple[str, ...] = ()
+    author: str = ""
+    subject: str = ""
+    reverts: str = ""
+
+    @property
+    def short(self) -> str:
+        return self.id[:10]
+
+    def __str__(self) -> str:
+        return f"{self.short} “{self.subject}” by {self.author}"
+
+
+def set_of(members: Iterable[int]) -> CommitSet:
+    return sum(1 << position for position in set(members))
+
+
+def positions(commits: CommitSet) -> Iterator[int]:
+    """The members of a set, oldest first."""
+    while commits:
+        lowest = commits & -commits
+        yield lowest.bit_length() - 1
+        commits ^= lowest
+
+
+class CommitRange:
+    """``ancestors`` and ``descendants`` of a commit include itself. The good commit stands in for all that is older."""
+
+    def __init__(self, commits: Sequence[Commit]) -> None:
+        self.commits = tuple(commits)
+        self.position = {commit.id: position for position, commit in enumerate(commits)}
+        self.bad = len(commits) - 1
+        self.all = set_of(range(len(commits)))
+        self.parents = [[], *([self.position.get(one, GOOD) for one in commit.parents] or [GOOD] for commit in commits[1:])]
+        self.ancestors = [1 << position for position in range(len(commits))]
+        self.descendants = self.ancestors.copy()
+        edges = [(parent, child) for child, parents in enumerate(self.parents) for parent in parents]
+        for parent, child in edges:
+            self.ancestors[child] |= self.ancestors[parent]
+        for parent, child in reversed(edges):
+            self.descendants[parent] |= self.descendants[child]
+        self.reverted_by = {
+            self.position[commit.reverts]: position
+            for position, commit in enumerate(commits)
+            if self.position.get(commit.reverts, GOOD) != GOOD
+        }
+
+    def contains(self, commit: int, ancestor: int) -> bool:
+        return bool(self.ancestors[commit] >> ancestor & 1)
+
+    def merged_by(self, commit: int) -> int | None:
+        """The merge that brought a commit into the bad commit's own line; None if it was made there."""
+        on_the_line = self.bad
+        while self.contains(self.parents[on_the_line][0], commit):
+            on_the_line = self.parents[on_the_line][0]
+        return None if on_the_line == commit else on_the_line

@@ -1,0 +1,72 @@
+"""A search as ``bisect.html``: one file that loads nothing and runs no script. Pure.
+
+Its drawing has a row for each commit that was tried, oldest first, and a mark for each run on one axis of time.
+"""
+
+from __future__ import annotations
+
+import base64
+import hashlib
+from importlib.resources import files
+from typing import Final
+
+from jinja2 import Environment, PackageLoader, StrictUndefined
+from markupsafe import Markup
+
+from meshkit_chaos.culprit.explaining import command_heading, key_facts, runs_in_words
+from meshkit_chaos.culprit.results import BisectResult, TriedCommit
+from meshkit_chaos.culprit.trials import ObjectiveResult
+from meshkit_chaos.judge.phrases import counted, say, say_time
+from meshkit_chaos.report import svg
+from meshkit_chaos.report.axis import TimeAxis
+from meshkit_chaos.report.escape import visible
+
+_ROW: Final = 48
+_STYLES: Final = ("report/templates/shared.css", "culprit/templates/bisect.css")
+
+
+def bisect_page(result: BisectResult) -> str:
+    """Write the document."""
+    runs = [run for one in result.tried for run in one.runs]
+    limit = max((run.limit or 0 for run in runs), default=0)
+    longest = max([limit, *(run.hi or run.lo or 0 for run in runs)])
+    axis = TimeAxis(start=0, end=longest * 11 // 10, zero=0)
+    styles = "".join((files("meshkit_chaos") / name).read_text(encoding="utf-8") for name in _STYLES)
+    templates = Environment(
+        loader=PackageLoader("meshkit_chaos.culprit"), autoescape=True, undefined=StrictUndefined, trim_blocks=True
+    )
+    text = templates.get_template("bisect.html.j2").render(
+        result=result,
+        facts=key_facts(result),
+        command_heading=command_heading(result),
+        rows=[(one, _row(one, axis, limit) if longest else "") for one in result.tried],
+        scale=_scale(axis, limit) if longest else "",
+        counted=counted,
+        styles=Markup(styles),  # noqa: S704  # our own files
+        styles_digest=base64.b64encode(hashlib.sha256(styles.encode()).digest()).decode(),
+    )
+    return visible(text) + "\n"
+
+
+def _scale(axis: TimeAxis, limit: int) -> Markup:
+    ticks = [svg.text(label, x=axis.at(at), y=32, class_="tick", anchor="middle") for at, label in axis.ticks(6)]
+    named = svg.text(f"limit {say(limit)}", x=axis.at(limit), y=13, class_="tick limit", anchor="middle")
+    return svg.drawing(*ticks, named, height=38, label=f"Times; the limit is {say(limit)}", class_="times")
+
+
+def _row(tried: TriedCommit, axis: TimeAxis, limit: int) -> Markup:
+    grid = [svg.vertical(axis.at(at), top=0, bottom=_ROW, class_="grid") for at, _ in axis.ticks(6)]
+    marks = [
+        _mark(run, run.lo, axis, y=_ROW * (0.15 + 0.7 * (number + 0.5) / len(tried.runs)))
+        for number, run in enumerate(tried.runs)
+        if run.lo is not None
+    ]
+    at_limit = svg.vertical(axis.at(limit), top=0, bottom=_ROW, class_="limit")
+    return svg.drawing(*grid, at_limit, *marks, height=_ROW, label=runs_in_words(tried.runs), class_="times")
+
+
+def _mark(run: ObjectiveResult, lo: int, axis: TimeAxis, *, y: float) -> Markup:
+    verdict = "fail" if run.failed else "pass"
+    end, kind = (100.0, "endless") if run.hi is None else (axis.at(run.hi), "run")
+    tip = svg.element("title", f"{verdict}: {say_time(lo, run.hi)}")
+    return svg.group(tip, svg.horizontal(axis.at(lo), end, y=y, class_=f"{kind} {verdict}"))

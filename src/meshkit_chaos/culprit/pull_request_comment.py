@@ -1,0 +1,86 @@
+"""One comment on a pull request of GitHub, renewed by each comparison (https://docs.github.com/rest/issues/comments).
+
+The pull request is found by the commit at its head, which the workflow's event tells. The result does not choose where it is
+posted: a stranger's code may have written it. Written from the documentation; it has not been run against the live service.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Final, TypeVar
+
+import msgspec
+from msgspec import Struct
+
+from meshkit_chaos.deliver.exchange import HttpExchange, Reply
+from meshkit_chaos.errors import CannotRun
+
+MARKER: Final = "<!-- meshkit-chaos compare -->"
+_PAGE: Final = 15
+"""So many of the longest comments fit into the largest answer that is read."""
+_MOST_PAGES: Final = 200
+_T = TypeVar("_T")
+
+
+class _Head(Struct):
+    sha: str
+
+
+class _PullRequest(Struct):
+    number: int
+    head: _Head
+    html_url: str
+
+
+class _User(Struct):
+    login: str
+
+
+class _Comment(Struct):
+    id: int
+    user: _User | None
+    body: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PullRequests:
+    """``repository``: its address in the API. ``author``: the token's login; anybody could copy the marker into a comment."""
+
+    exchange: HttpExchange
+    repository: str
+    author: str
+
+    def comment(self, text: str, *, head: str) -> Iterator[tuple[str, str]]:
+        """What was done, and where. Nothing if the pull request has moved on: an old result must not replace a newer one."""
+        body = {"body": f"{MARKER}\n{text}"}
+        for pull in [one for one in self._listed("pulls", list[_PullRequest]) if one.head.sha == head]:
+            comments = f"issues/{pull.number}/comments"
+            ours = next((one for one in self._listed(comments, list[_Comment]) if self._is_ours(one)), None)
+            if ours is None:
+                self._call("POST", comments, body)
+            else:
+                self._call("PATCH", f"issues/comments/{ours.id}", body)
+            yield "commented" if ours is None else "renewed", pull.html_url
+
+    def _is_ours(self, comment: _Comment) -> bool:
+        return comment.body.startswith(MARKER) and comment.user is not None and comment.user.login == self.author
+
+    def _listed(self, path: str, kind: type[list[_T]]) -> Iterator[_T]:
+        for page in range(1, _MOST_PAGES + 1):
+            try:
+                found = msgspec.convert(self._call("GET", f"{path}?per_page={_PAGE}&page={page}").document(), kind)
+            except msgspec.ValidationError as error:
+                said = f"{self.repository}/{path} does not answer as GitHub does: {error}"
+                raise CannotRun(said, hint="check GITHUB_API_URL") from error
+            yield from found
+            if len(found) < _PAGE:
+                return
+        raise CannotRun(f"{self.repository}/{path} lists more than {_PAGE * _MOST_PAGES}; no more are read")
+
+    def _call(self, method: str, path: str, body: object = None) -> Reply:
+        answer = self.exchange.call(method, f"{self.repository}/{path}", json=body)
+        if not isinstance(answer, Reply):
+            hint = "the token needs `pull-requests: write`; it is safe to try again"
+            raise CannotRun(f"the pull request was not told: {answer.why}", hint=hint)
+        return answer

@@ -1,0 +1,132 @@
+"""The repository that a mesh is built from: its commits, and worktrees of them.
+
+The user's checkout, index and branches are never touched, and no hook runs. Refuses, as UsageError, what is no repository, no
+commit, or no range from good to bad; whatever else git refuses is CannotRun, in git's words.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import subprocess
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+from meshkit_chaos.culprit.commits import Commit, CommitRange
+from meshkit_chaos.errors import CannotRun, UsageError
+from meshkit_chaos.history.git_command import what_to_do, without_password
+from meshkit_chaos.report.escape import clipped, one_line
+
+MOST_COMMITS: Final = 5000
+_LONGEST_S: Final = 600
+_LONGEST_TEXT: Final = 200
+_REVERTS: Final = re.compile(r"^This reverts commit ([0-9a-f]{40,64})", re.MULTILINE)
+_OF_ANOTHER_COMMAND: Final = ("GIT_DIR", "GIT_WORK_TREE", "GIT_INDEX_FILE", "GIT_COMMON_DIR")
+_FETCH: Final = "a shallow clone lacks older commits: `git fetch --unshallow`; --source names another repository"
+
+
+@dataclass(frozen=True, slots=True)
+class SourceRepository:
+    """``root``: the top of the user's checkout."""
+
+    root: Path
+
+    @classmethod
+    def around(cls, folder: Path) -> SourceRepository:
+        found = _git(folder, ("rev-parse", "--show-toplevel"))
+        if found.returncode:
+            hint = what_to_do(_complaint(found)) or "name the checkout that the mesh is built from with --source"
+            raise UsageError(f"{folder.absolute()} is in no git checkout: {_complaint(found)}", hint=hint)
+        return cls(Path(os.fsdecode(found.stdout).removesuffix("\n")).resolve())
+
+    def commit(self, name: str) -> Commit:
+        """By any name that git knows."""
+        found = _git(self.root, ("rev-parse", "--verify", "--quiet", "--end-of-options", f"{name}^{{commit}}"))
+        if found.returncode or not found.stdout.strip().isalnum():
+            raise UsageError(f"{name!r} is no commit of {self.root}", hint=_FETCH)
+        return self._log("--max-count=1", found.stdout.decode().strip())[0]
+
+    def between(self, good: Commit, bad: Commit) -> CommitRange:
+        if good == bad:
+            raise UsageError(f"the good and the bad build are both of {good.short}", hint="name an older commit with --good")
+        if (fork := self._fork(good, bad)) != good.id:
+            hint = "swap --good and --bad" if fork == bad.id else f"try where they parted: --good {fork[:10]}"
+            raise UsageError(f"the good commit {good.short} is no ancestor of the bad one, {bad.short}", hint=hint)
+        commits = self._log("--topo-order", "--reverse", f"--max-count={MOST_COMMITS + 1}", f"{good.id}..{bad.id}")
+        if len(commits) > MOST_COMMITS:
+            raise UsageError(f"more than {MOST_COMMITS} commits lie between good and bad", hint="name a newer one with --good")
+        return CommitRange([good, *commits])
+
+    def touching(self, old: Commit, new: Commit, paths: Sequence[Path]) -> list[Commit]:
+        """The commits in between that change one of these files."""
+        return self._log("--reverse", f"{old.id}..{new.id}", paths=paths) if paths else []
+
+    def changed_paths(self, base: Commit, head: Commit) -> list[str]:
+        """What ``head`` changed since the two parted. A file that was moved counts in both places."""
+        return self._ask("diff", "--name-only", "--no-renames", "-z", self._fork(base, head), head.id, "--").split("\0")[:-1]
+
+    def inside(self, path: Path) -> Path | None:
+        """A path from the root; None if it lies elsewhere. A link inside the checkout is not followed out of it."""
+        places = (Path(os.path.normpath(path.absolute())), path.resolve())
+        return next((place.relative_to(self.root) for place in places if place.is_relative_to(self.root)), None)
+
+    def tracked(self, path: Path, commit: Commit) -> Path | None:
+        """The same, if the commit has such a file."""
+        inside = self.inside(path)
+        there = inside is not None and not _git(self.root, ("cat-file", "-e", f"{commit.id}:{inside.as_posix()}")).returncode
+        return inside if there else None
+
+    def worktree_records(self) -> Path:
+        """Where git keeps a folder about each worktree, named as the worktree is."""
+        return self.root / self._ask("rev-parse", "--git-common-dir").removesuffix("\n") / "worktrees"
+
+    def check_out(self, commit: Commit, folder: Path, *, variables: Mapping[str, str]) -> None:
+        self._ask("worktree", "add", "--quiet", "--detach", str(folder), commit.id, variables=variables)
+        if (folder / ".gitmodules").is_file():
+            self._ask("-C", str(folder), "submodule", "--quiet", "update", "--init", "--recursive", variables=variables)
+
+    def _fork(self, one: Commit, other: Commit) -> str:
+        found = _git(self.root, ("merge-base", one.id, other.id))
+        if found.returncode:
+            raise UsageError(f"{one.short} and {other.short} have no common ancestor in {self.root}", hint=_FETCH)
+        return found.stdout.decode().strip()
+
+    def _log(self, *which: str, paths: Sequence[Path] = ()) -> list[Commit]:
+        form = ("-z", "--no-show-signature", "--encoding=UTF-8", "--format=%H%n%P%n%aN%n%s%n%b")
+        return [_commit(text) for text in self._ask("log", *form, *which, "--", *map(str, paths)).split("\0")[:-1]]
+
+    def _ask(self, *arguments: str, variables: Mapping[str, str] | None = None) -> str:
+        found = _git(self.root, arguments, variables)
+        if found.returncode:
+            raise CannotRun(f"git failed in {self.root}: {_complaint(found)}", hint=f"try it there: git {' '.join(arguments)}")
+        return found.stdout.decode(errors="replace")
+
+
+def _commit(text: str) -> Commit:
+    name, parents, author, subject, body = text.split("\n", 4)
+    reverts = _REVERTS.search(body)
+    return Commit(
+        id=name,
+        parents=tuple(parents.split()),
+        author=clipped(one_line(author), _LONGEST_TEXT),
+        subject=clipped(one_line(subject), _LONGEST_TEXT),
+        reverts=reverts[1] if reverts else "",
+    )
+
+
+def _git(folder: Path, arguments: Sequence[str], variables: Mapping[str, str] | None = None) -> subprocess.CompletedProcess[bytes]:
+    inherited = {name: value for name, value in os.environ.items() if name not in _OF_ANOTHER_COMMAND}
+    command = ["git", "-C", str(folder), "-c", f"core.hooksPath={os.devnull}", "--literal-pathspecs", *arguments]
+    environment = {**inherited, "LC_ALL": "C", "GIT_TERMINAL_PROMPT": "0", **(variables or {})}
+    try:
+        return subprocess.run(command, env=environment, input=b"", capture_output=True, timeout=_LONGEST_S, check=False)
+    except FileNotFoundError as error:
+        raise CannotRun("git is not installed", hint="install it: commits are checked out with it") from error
+    except subprocess.TimeoutExpired as error:
+        raise CannotRun(f"git {arguments[0]} took longer than {_LONGEST_S} s in {folder}") from error
+
+
+def _complaint(ended: subprocess.CompletedProcess[bytes]) -> str:
+    return one_line(without_password(ended.stderr.decode(errors="replace"))) or f"it ended with {ended.returncode}"

@@ -1,0 +1,78 @@
+"""What a search and a comparison came to, as the documents ``bisect.json`` and ``compare.json``: schema 1. Pure."""
+
+from __future__ import annotations
+
+from typing import Literal
+
+import msgspec
+from msgspec import Struct
+
+from meshkit_chaos.culprit.commits import Commit
+from meshkit_chaos.culprit.comparing import BuildDifference
+from meshkit_chaos.culprit.search import SearchOutcome
+from meshkit_chaos.culprit.trials import ObjectiveResult
+from meshkit_chaos.errors import UsageError
+from meshkit_chaos.slo.codec import convert
+
+
+class TriedCommit(Struct, frozen=True, kw_only=True):
+    """``position``: in the range, where the good commit is 0. ``after``: it contains every suspect."""
+
+    commit: Commit
+    position: int
+    after: bool
+    runs: tuple[ObjectiveResult, ...]
+    problem: str = ""
+
+
+class BisectResult(Struct, frozen=True, kw_only=True, tag_field="document", tag="bisect"):
+    """``suspects``: the culprit, or the commits that remain; ``certainty``: of ``sentence``. ``steps``: who made it worse, too.
+
+    ``tried``: commits that were run, or could not be, oldest first. ``command``: how to see it again, or how to go on.
+    """
+
+    schema: Literal[1] = 1
+    scenario: str
+    objective: str
+    environment_class: str
+    branch: str
+    good: Commit
+    bad: Commit
+    commits: int
+    outcome: SearchOutcome
+    sentence: str
+    suspects: tuple[Commit, ...]
+    certainty: float | None
+    steps: tuple[Commit, ...]
+    notes: tuple[str, ...]
+    command: str
+    runs: int
+    builds: int
+    seconds: float
+    tried: tuple[TriedCommit, ...]
+
+    @property
+    def answered(self) -> bool:
+        return self.outcome not in ("unfinished", "not-reproduced")
+
+
+class CompareResult(Struct, frozen=True, kw_only=True, tag_field="document", tag="compare"):
+    """``verdict``: ``fail`` if the head is slower or fails more, ``inconclusive`` if something could not be told."""
+
+    schema: Literal[1] = 1
+    base: Commit
+    head: Commit
+    verdict: Literal["pass", "fail", "inconclusive"]
+    sentence: str
+    differences: tuple[BuildDifference, ...] = ()
+    notes: tuple[str, ...] = ()
+
+
+def read_result(data: bytes, *, path: str) -> BisectResult | CompareResult:
+    """Raises UsageError for anything else."""
+    try:
+        result: BisectResult | CompareResult = convert(msgspec.json.decode(data), BisectResult | CompareResult)
+    except (msgspec.MsgspecError, ValueError, RecursionError) as error:
+        hint = "name the bisect.json or compare.json that they wrote"
+        raise UsageError(f"{path} is no result of `bisect` or `compare`: {error}", hint=hint) from error
+    return result

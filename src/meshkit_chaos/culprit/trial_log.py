@@ -1,0 +1,58 @@
+"""The trials of one search on disk, and their exchange with other machines.
+
+Each trial is a file that is written once, whole or not at all. So a search can be killed at any instant, and several machines
+can add to a folder, a bucket or a git branch in any order. Trials of another question lie under another name and never mix.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Container
+from pathlib import Path
+
+import msgspec
+
+from meshkit_chaos.culprit.trials import CommitTrial
+from meshkit_chaos.errors import JournalDamaged
+from meshkit_chaos.history.file_store import FileStore, FolderStore
+from meshkit_chaos.slo.codec import decode, encode
+
+
+class TrialLog:
+    """``question``: all that decides what a run of a commit shows. ``commits``: trials of any other are left aside."""
+
+    def __init__(self, folder: Path, *, question: object, commits: Container[str]) -> None:
+        self._store, self._commits = FolderStore(folder), commits
+        self._prefix = f"bisect-{hashlib.sha256(encode(question)).hexdigest()[:16]}/"
+        self._trials = {name: _read(self._store, name) for name in self._names(self._store)}
+
+    @property
+    def trials(self) -> list[CommitTrial]:
+        """Oldest first."""
+        return [trial for _, trial in sorted(self._trials.items()) if trial.commit in self._commits]
+
+    def add(self, trial: CommitTrial) -> None:
+        self._keep(f"{self._prefix}{trial.id}.json", trial)
+
+    def exchange(self, shared: FileStore) -> None:
+        """Afterwards both have all trials. Raises HistoryProblem, JournalDamaged."""
+        theirs = self._names(shared)
+        for name in theirs - self._trials.keys():
+            self._keep(name, _read(shared, name))
+        if ours := self._trials.keys() - theirs:
+            shared.add({name: encode(self._trials[name]) for name in ours})
+
+    def _keep(self, name: str, trial: CommitTrial) -> None:
+        self._store.add({name: encode(trial)})
+        self._trials[name] = trial
+
+    def _names(self, store: FileStore) -> set[str]:
+        return {name for name in store.names() if name.startswith(self._prefix)}
+
+
+def _read(store: FileStore, name: str) -> CommitTrial:
+    try:
+        return decode(store.read(name), CommitTrial)
+    except (msgspec.MsgspecError, ValueError) as error:
+        hint = "remove that file; the search goes on without its run"
+        raise JournalDamaged(f"{store.where}/{name} is no trial of a search: {error}", hint=hint) from error
