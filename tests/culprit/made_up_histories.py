@@ -127,4 +127,6 @@ def compared(*, factor: float, seed: int, scenarios: int = 1) -> tuple[BuildDiff
         seconds = chance.uniform(1, 2) + (chance.uniform(1, 2) if chance.random() < 0.05 else 0)
         return trial_of(measured(seconds * speed * times, limit=60 * SECOND))
 
-    return differences({str(one): [(run(1), run(1 if one else factor)) for _ in range(usual_pairs(scenarios))] for one in range(scenarios)})
+    return differences(
+        {str(one): [(run(1), run(1 if one else factor)) for _ in range(usual_pairs(scenarios))] for one in range(scenarios)}
+    )

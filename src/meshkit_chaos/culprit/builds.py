@@ -77,7 +77,9 @@ def recipe_of(environment: EnvironmentDescription, repository: SourceRepository,
 class CommitBuilds:
     """Kept in ``folder``: a record and the logs of each commit, and each binary once. ``say`` is told when a build begins."""
 
-    def __init__(self, folder: Path, recipe: BuildRecipe, *, worktrees: Worktrees, clock: Clock, say: Callable[[str], None]) -> None:
+    def __init__(
+        self, folder: Path, recipe: BuildRecipe, *, worktrees: Worktrees, clock: Clock, say: Callable[[str], None]
+    ) -> None:
         self._recipe, self._worktrees, self._clock, self._say = recipe, worktrees, clock, say
         self._binaries = folder.absolute() / "sha256"
         self._records = folder / hashlib.sha256(encode((recipe.varied, host_platform()))).hexdigest()[:12]

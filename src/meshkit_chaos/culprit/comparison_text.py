@@ -13,7 +13,14 @@ from meshkit_chaos.culprit.results import CompareResult
 from meshkit_chaos.judge.phrases import listed, say_share
 from meshkit_chaos.report.escape import clipped, markdown
 
-_SIGNS: Final[dict[DifferenceKind, str]] = {"fails": "✗", "slower": "✗", "undecided": "?", "mended": "✓", "faster": "✓", "same": "✓"}
+_SIGNS: Final[dict[DifferenceKind, str]] = {
+    "fails": "✗",
+    "slower": "✗",
+    "undecided": "?",
+    "mended": "✓",
+    "faster": "✓",
+    "same": "✓",
+}
 _LONGEST_TEXT: Final = 400
 _LONGEST_TABLE: Final = 40_000
 """GitHub takes 65,536 characters in a comment."""
@@ -45,7 +52,9 @@ def compare_markdown(result: CompareResult) -> str:
             table += f"\n| | and {len(result.differences) - shown} more | |"
             break
         table += f"\n| {_SIGNS[one.kind]} | {_text(_about(one))} | {_text(one.sentence)} |"
-    method = f", run in turns on one machine. Equal builds are called different in at most {say_share(FALSE_CLAIMS)} of comparisons"
+    method = (
+        f", run in turns on one machine. Equal builds are called different in at most {say_share(FALSE_CLAIMS)} of comparisons"
+    )
     builds = f"Base {_text(result.base.short)}, head {_text(result.head.short)}{method if table else ''}."
     parts = [f"### meshkit-chaos: {_text(result.sentence)}", table, *map(_text, result.notes[:_MOST_NOTES]), builds]
     return "\n\n".join(filter(None, parts)) + "\n"

@@ -41,7 +41,7 @@ def remarks(search: CulpritSearch, state: SearchState) -> Iterator[str]:
     if state.outcome == "found" and state.suspects is not None:
         yield from _of_the_culprit(search, state.suspects.commits.bit_length() - 1)
     for step in state.steps:
-        yield f"It got worse in more than one step: also with {_named(search, step.commits)} ({percent(step.certainty)} certain)."
+        yield f"It came in steps, and also got worse with {_named(search, step.commits)} ({percent(step.certainty)} certain)."
     good = _results(search, GOOD)
     if state.outcome == "good-fails-too":
         yield "Look at the machine, the scenario and its environment. Or the last pass was luck: then try an older --good."
@@ -96,7 +96,9 @@ def tried_commits(search: CulpritSearch, state: SearchState, build_problems: Map
 def runs_in_words(runs: Sequence[ObjectiveResult]) -> str:
     """Such as ``3 of 9 runs failed; median 1.2–1.3 s, worst 4.1–4.2 s``."""
     said = f"{sum(one.failed for one in runs)} of {counted(len(runs), 'run')} failed"
-    times = sorted(((one.lo, one.hi) for one in runs if one.lo is not None), key=lambda time: inf if time[1] is None else time[1])
+    times = sorted(
+        ((one.lo, one.hi) for one in runs if one.lo is not None), key=lambda time: inf if time[1] is None else time[1]
+    )
     return f"{said}; median {say_time(*times[len(times) // 2])}, worst {say_time(*times[-1])}" if times else said
 
 
@@ -113,9 +115,5 @@ def key_facts(result: BisectResult) -> list[tuple[str, str]]:
 def bisect_text(result: BisectResult) -> str:
     """For a terminal."""
     facts = [f"  {label:<9} {value}" for label, value in key_facts(result)]
-    command = [f"{command_heading(result)}: {result.command}"] if result.command else []
+    command = [f"See it again: {result.command}"] if result.command else []
     return "\n".join([result.sentence, *facts, *result.notes, *command])
-
-
-def command_heading(result: BisectResult) -> str:
-    return "See it again" if result.answered else "Go on"

@@ -13,7 +13,7 @@ from typing import Final
 from jinja2 import Environment, PackageLoader, StrictUndefined
 from markupsafe import Markup
 
-from meshkit_chaos.culprit.explaining import command_heading, key_facts, runs_in_words
+from meshkit_chaos.culprit.explaining import key_facts, runs_in_words
 from meshkit_chaos.culprit.results import BisectResult, TriedCommit
 from meshkit_chaos.culprit.trials import ObjectiveResult
 from meshkit_chaos.judge.phrases import counted, say, say_time
@@ -38,7 +38,6 @@ def bisect_page(result: BisectResult) -> str:
     text = templates.get_template("bisect.html.j2").render(
         result=result,
         facts=key_facts(result),
-        command_heading=command_heading(result),
         rows=[(one, _row(one, axis, limit) if longest else "") for one in result.tried],
         scale=_scale(axis, limit) if longest else "",
         counted=counted,

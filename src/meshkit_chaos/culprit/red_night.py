@@ -39,7 +39,9 @@ class RedNight(Struct, frozen=True, kw_only=True):
     besides: tuple[str, ...]
 
 
-def red_nights(reader: HistoryReader, *, scenarios: Sequence[str], environment_class: str, branch: str | None) -> list[RedNight]:
+def red_nights(
+    reader: HistoryReader, *, scenarios: Sequence[str], environment_class: str, branch: str | None
+) -> list[RedNight]:
     """One for each scenario that has failed, the most severe first. ``branch`` None: that of its newest failure."""
     subject = {"branch": branch} if branch else {}
     ask = Ask(scenarios=tuple(scenarios), environment_class=environment_class, subject=subject, newest=SCENARIO_RESULTS)

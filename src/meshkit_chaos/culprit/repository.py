@@ -116,7 +116,9 @@ def _commit(text: str) -> Commit:
     )
 
 
-def _git(folder: Path, arguments: Sequence[str], variables: Mapping[str, str] | None = None) -> subprocess.CompletedProcess[bytes]:
+def _git(
+    folder: Path, arguments: Sequence[str], variables: Mapping[str, str] | None = None
+) -> subprocess.CompletedProcess[bytes]:
     inherited = {name: value for name, value in os.environ.items() if name not in _OF_ANOTHER_COMMAND}
     command = ["git", "-C", str(folder), "-c", f"core.hooksPath={os.devnull}", "--literal-pathspecs", *arguments]
     environment = {**inherited, "LC_ALL": "C", "GIT_TERMINAL_PROMPT": "0", **(variables or {})}

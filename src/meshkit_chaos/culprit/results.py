@@ -28,7 +28,7 @@ class TriedCommit(Struct, frozen=True, kw_only=True):
 class BisectResult(Struct, frozen=True, kw_only=True, tag_field="document", tag="bisect"):
     """``suspects``: the culprit, or the commits that remain; ``certainty``: of ``sentence``. ``steps``: who made it worse, too.
 
-    ``tried``: commits that were run, or could not be, oldest first. ``command``: how to see it again, or how to go on.
+    ``tried``: commits that were run, or could not be, oldest first. ``command``: how to see it again.
     """
 
     schema: Literal[1] = 1

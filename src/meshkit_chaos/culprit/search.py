@@ -64,7 +64,6 @@ class SearchState:
     next_run: NextRun | None = None
     suspects: Suspects | None = None
     steps: tuple[Suspects, ...] = ()
-    belief: Belief | None = None
     aim: Aim | None = None
 
 
@@ -115,13 +114,13 @@ class CulpritSearch:
         leader = self._leader(belief)
         aim = max(observed, key=lambda one: (one.machine == self.settings.machine, _failures_in(observed[one]))).aim
         if self._failing >> GOOD & 1 and stated(belief.nobody) >= self.settings.certainty:
-            return SearchState(outcome="good-fails-too", suspects=Suspects(0, stated(belief.nobody)), belief=belief, aim=aim)
+            return SearchState(outcome="good-fails-too", suspects=Suspects(0, stated(belief.nobody)), aim=aim)
         run = self._confirming(leader, aim) if leader.certainty >= self.settings.certainty else self._searching(belief)
         if run is not None or leader.certainty < self.settings.certainty:
-            return SearchState(outcome="unfinished", next_run=run, suspects=self._remaining(belief), belief=belief, aim=aim)
+            return SearchState(outcome="unfinished", next_run=run, suspects=self._remaining(belief), aim=aim)
         steps, run = self._second_steps(leader, aim)
         outcome: SearchOutcome = "found" if leader.commits.bit_count() == 1 else "one-of"
-        return SearchState(outcome=outcome, next_run=run, suspects=leader, steps=steps, belief=belief, aim=aim)
+        return SearchState(outcome=outcome, next_run=run, suspects=leader, steps=steps, aim=aim)
 
     def around(self, suspects: CommitSet) -> tuple[list[int], int]:
         """The nearest commits that can be run: without the suspects, and with them."""
@@ -159,7 +158,9 @@ class CulpritSearch:
                 result = trial.results[self.objective]
                 passed, failed = found[series].setdefault(commit, ([], []))
                 (failed if result.failed else passed).append(tally_of(result))
-        return {series: {commit: CommitRuns(*map(summed, both)) for commit, both in runs.items()} for series, runs in found.items()}
+        return {
+            series: {commit: CommitRuns(*map(summed, both)) for commit, both in runs.items()} for series, runs in found.items()
+        }
 
     def _reproducing(self) -> NextRun | None:
         """The bad build once at each known aim; until it fails here, again at those and at new moments in turn."""
@@ -196,8 +197,8 @@ class CulpritSearch:
         chances = belief.chances()
         for commit in chances:
             alike[self.history.descendants[commit] & self._usable].append(commit)
-        best = set_of(max(alike.values(), key=lambda commits: len(commits) * chances[commits[0]]))
-        return Suspects(best, stated(belief.chance(best)))
+        chance, best = max((len(commits) * chances[commits[0]], commits) for commits in alike.values())
+        return Suspects(set_of(best), stated(chance))
 
     def _remaining(self, belief: Belief) -> Suspects:
         """The fewest commits that hold the culprit with the wanted certainty, if a commit did it at all."""

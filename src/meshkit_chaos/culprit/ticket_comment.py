@@ -23,7 +23,9 @@ from meshkit_chaos.deliver.tracking import Tracker
 
 def reports_of(result: BisectResult, deliveries: Sequence[Delivery], *, channel: str) -> list[Action]:
     """The first message of each open thread of a channel that is about this failure."""
-    return [thread.now[0].action for thread in threads(deliveries, channel).values() if thread.open and _is_about(thread, result)]
+    return [
+        thread.now[0].action for thread in threads(deliveries, channel).values() if thread.open and _is_about(thread, result)
+    ]
 
 
 def _is_about(thread: Thread, result: BisectResult) -> bool:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Literal
 
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from meshkit_chaos.judge.repeats import objective_verdicts
 from meshkit_chaos.judge.verdict import Verdict
@@ -57,3 +57,12 @@ def problem_of(verdict: Verdict) -> str:
     """Why a run left something undecided. What went wrong around the objectives explains more than they do."""
     undecided = [one for one in verdict.findings if one.verdict not in ("pass", "fail") and not one.informational]
     return min(undecided, key=lambda one: one.about == "objective").sentence if undecided else ""
+
+
+def held_to(trial: CommitTrial, limit: int) -> CommitTrial:
+    """The trial as if every time had had this limit, in ns."""
+    results = {
+        name: one if one.lo is None else structs.replace(one, failed=one.hi is None or one.lo > limit, limit=limit)
+        for name, one in trial.results.items()
+    }
+    return structs.replace(trial, results=results)

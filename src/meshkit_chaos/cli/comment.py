@@ -1,0 +1,89 @@
+"""``comment``: tell the result of ``bisect`` or ``compare``. It is a command of its own so that no build sees its tokens."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+
+import click
+
+from meshkit_chaos.cli.app import conceal, say
+from meshkit_chaos.cli.histories import HISTORY, open_history
+from meshkit_chaos.cli.notify_channels import ROUTES_OPTION, open_channel, read_routes
+from meshkit_chaos.cli.options import FORMAT, json_text
+from meshkit_chaos.cli.reading import read_document
+from meshkit_chaos.clock import SystemClock
+from meshkit_chaos.culprit.comparison_text import compare_markdown
+from meshkit_chaos.culprit.pull_request_comment import PullRequests
+from meshkit_chaos.culprit.results import BisectResult, CompareResult, read_result
+from meshkit_chaos.culprit.ticket_comment import comment_on_ticket, reports_of
+from meshkit_chaos.deliver.channels.channel import ServerReach
+from meshkit_chaos.deliver.exchange import open_exchange
+from meshkit_chaos.deliver.tracking import Tickets, TrackerStopped
+from meshkit_chaos.errors import CannotRun, UsageError
+from meshkit_chaos.measure.access import SourceSecrets
+from meshkit_chaos.scenario.metric_sources import SecretRef
+
+
+@click.command("comment", epilog="Example: meshkit-chaos comment chaos-bisect/bisect.json --routes chaos-notify.yaml")
+@click.argument("file", metavar="RESULT", type=click.Path(path_type=Path))
+@ROUTES_OPTION
+@HISTORY
+@click.option("--link", metavar="URL", default="", help="For a ticket: where the page of the search can be found.")
+@click.option("--head", metavar="COMMIT", help="For a pull request: the full id of the commit at its head.")
+@click.option("--author", metavar="LOGIN", default="github-actions[bot]", show_default=True, help="Whose GITHUB_TOKEN it is.")
+@FORMAT
+def comment_command(file: Path, routes: Path, history: str, link: str, head: str | None, author: str, form: str) -> int:
+    """Put a RESULT where people look. Twice is as good as once.
+
+    A bisect.json goes to the open ticket of its failure, in each tracker of the routes. A compare.json goes to a pull request
+    on GitHub, as one comment that is renewed; GITHUB_TOKEN, GITHUB_REPOSITORY and GITHUB_API_URL say where, as in a workflow.
+
+    Ends with 2 if it did not arrive.
+    """
+    result = read_result(read_document(file), path=str(file))
+    if isinstance(result, BisectResult):
+        told = list(_to_tickets(result, routes=routes, history=history, link=link))
+        nobody = f"{result.scenario} has no open ticket"
+    elif head is None:
+        raise UsageError("nothing says which pull request it is about", hint="name the commit at its head with --head")
+    else:
+        told = list(_to_pull_request(result, head=head, author=author))
+        nobody = f"no open pull request has {head} at its head"
+    if form == "json":
+        click.echo(json_text([{"did": did, "url": url} for did, url in told]))
+    else:
+        say("\n".join(f"{did}: {url}" for did, url in told) or f"nothing was written: {nobody}")
+    return 0
+
+
+def _to_tickets(result: BisectResult, *, routes: Path, history: str, link: str) -> Iterator[tuple[str, str]]:
+    from meshkit_chaos.deliver.outbox import deliveries  # noqa: PLC0415  # SQLAlchemy is for those who need it
+
+    ways = read_routes(routes)
+    with open_history(history) as opened, opened.database.reading() as connection:
+        sent = deliveries(connection)
+    for channel in (one.id for one in ways.routing.channels if one.keeps_tickets):
+        for report in reports_of(result, sent, channel=channel):
+            with closing(open_channel(ways, channel)) as sender:
+                assert isinstance(sender, Tickets)
+                try:
+                    yield from comment_on_ticket(sender.tracker, report, result, link=link)
+                except TrackerStopped as stopped:
+                    raise CannotRun(f"{channel} was not told: {stopped}", hint="it is safe to try again") from stopped
+
+
+def _to_pull_request(result: CompareResult, *, head: str, author: str) -> Iterator[tuple[str, str]]:
+    api, repository = os.environ.get("GITHUB_API_URL"), os.environ.get("GITHUB_REPOSITORY")
+    if not api or not repository:
+        hint = "set them as a workflow does, such as https://api.github.com and OWNER/NAME"
+        raise CannotRun("GITHUB_API_URL and GITHUB_REPOSITORY do not say where the pull request is", hint=hint)
+    secrets = SourceSecrets(folder=Path())
+    conceal(secrets.redacted)
+    token = secrets.read(SecretRef(env="GITHUB_TOKEN"), what="the token for the pull request")
+    headers = {"Authorization": f"Bearer {token}", "Accept": "application/vnd.github+json"}
+    exchange = open_exchange(ServerReach(), secrets=secrets, folder=Path(), clock=SystemClock(), headers=headers)
+    pulls = PullRequests(exchange=exchange, repository=f"{api.rstrip('/')}/repos/{repository}", author=author)
+    return pulls.comment(compare_markdown(result), head=head)

@@ -1,0 +1,98 @@
+"""Real git repositories of a small mesh in C, and the tool as a process in them.
+
+``python made_up_repository.py FOLDER [PERCENT]`` makes one to try things in: thirty commits after the tag ``good``,
+one of which makes so many percent of runs fail.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+import subprocess
+import sys
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+TINY_MESH = Path(__file__).with_name("tiny_mesh")
+AUTHORS = ("Ada Okafor", "Jürgen Weiß", "李明")
+
+
+def silence(milliseconds: int) -> dict[str, str]:
+    return {"election.h": f"#define SILENCE_MS {milliseconds}\n"}
+
+
+def retries(*, percent: int, milliseconds: int = 900) -> dict[str, str]:
+    return {"retries.h": f"#define RETRY_PERCENT {percent}\n#define RETRY_MS {milliseconds}\n"}
+
+
+class MadeUpRepository:
+    """Its first commit has the tag ``good``. All that the tool keeps for its user lies in ``home``, beside it."""
+
+    def __init__(self, folder: Path, *, like: Path = TINY_MESH, files: Mapping[str, str] | None = None) -> None:
+        self.folder, self.home, self._made = folder, folder.parent / "home", 0
+        shutil.copytree(like, folder, ignore=shutil.ignore_patterns("__pycache__"))
+        self.git("init", "--quiet", "--initial-branch=main")
+        self.git("add", ".")
+        self.commit("A mesh", {**silence(300), **retries(percent=0), "version.h": "#define VERSION 0\n", **(files or {})})
+        self.git("tag", "good")
+
+    def git(self, *words: str) -> str:
+        who = ["-c", f"user.name={AUTHORS[self._made % len(AUTHORS)]}", "-c", "user.email=mesh@example.invalid"]
+        alone = {**os.environ, "GIT_CONFIG_GLOBAL": os.devnull}
+        return subprocess.check_output(["git", *who, *words], cwd=self.folder, env=alone, text=True).strip()
+
+    @property
+    def head(self) -> str:
+        return self.git("rev-parse", "HEAD")
+
+    def commit(self, subject: str, files: Mapping[str, str]) -> str:
+        self._made += 1
+        for name, text in files.items():
+            (self.folder / name).parent.mkdir(exist_ok=True)
+            (self.folder / name).write_text(text, encoding="utf-8")
+        self.git("add", *files)
+        self.git("commit", "--quiet", "--message", subject)
+        return self.head
+
+    def edit(self, subject: str, name: str, old: str, new: str) -> str:
+        text = (self.folder / name).read_text(encoding="utf-8")
+        assert old in text
+        return self.commit(subject, {name: text.replace(old, new)})
+
+    def harmless(self, count: int) -> list[str]:
+        """Commits that change the binary, and not what it does."""
+        return [self.commit(f"Version {self._made}", {"version.h": f"#define VERSION {self._made}\n"}) for _ in range(count)]
+
+    def start(self, *words: str, **variables: str) -> subprocess.Popen[str]:
+        self.home.mkdir(exist_ok=True)
+        places = dict.fromkeys(("XDG_CACHE_HOME", "XDG_STATE_HOME", "TMPDIR"), str(self.home))
+        return subprocess.Popen(
+            [sys.executable, "-m", "meshkit_chaos", *words],
+            cwd=self.folder,
+            env={**os.environ, **places, "MESHKIT_CHAOS_ALLOW_COMMANDS": "1", "MESHKIT_CHAOS_TRACEBACK": "1", **variables},
+            stdout=subprocess.PIPE,
+            stderr=subprocess.PIPE,
+            text=True,
+        )
+
+    def tool(self, *words: str, code: int = 0, **variables: str) -> tuple[str, str]:
+        """What it printed, and what it said."""
+        with self.start(*words, **variables) as process:
+            try:
+                printed, said = process.communicate()
+            finally:
+                process.kill()
+        assert process.returncode == code, printed + said
+        return printed, said
+
+    def result(self, *words: str, code: int = 0) -> Any:
+        return json.loads(self.tool(*words, "--format", "json", code=code)[0])
+
+
+if __name__ == "__main__":
+    made = MadeUpRepository(Path(sys.argv[1]))
+    made.harmless(18)
+    made.commit("Ask once more before taking over", retries(percent=int(sys.argv[2]) if sys.argv[2:] else 50))
+    made.harmless(11)

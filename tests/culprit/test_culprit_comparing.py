@@ -1,0 +1,63 @@
+"""What is said of two builds, and how often that is wrong."""
+
+from __future__ import annotations
+
+import random
+
+import pytest
+from made_up_histories import SECOND, compared, measured, trial_of
+
+from meshkit_chaos.culprit.comparing import FALSE_CLAIMS, BuildDifference, differences
+from meshkit_chaos.culprit.comparison_text import overall
+from meshkit_chaos.culprit.trials import ObjectiveResult
+from thoroughness import examples
+
+Runs = list[ObjectiveResult | None]
+QUICK: Runs = [measured(1.05 + number % 3 / 10) for number in range(12)]
+SLOW: Runs = [measured(2.35 + number % 4 / 10) for number in range(12)]
+NEVER = ObjectiveResult(failed=True, lo=9 * SECOND, limit=3 * SECOND)
+
+
+def difference(base: Runs, head: Runs) -> BuildDifference:
+    return differences({"leader-killed": [(trial_of(one), trial_of(other)) for one, other in zip(base, head, strict=True)]})[0]
+
+
+@pytest.mark.parametrize(
+    ("base", "head", "verdict", "sentence"),
+    [
+        (QUICK, SLOW, "fail", "1.15 s to 1.55 s slower"),
+        (SLOW, QUICK, "pass", "1.15 s to 1.55 s faster"),
+        (QUICK, QUICK[::-1], "pass", "no difference above 200 ms could be seen in 12 runs of each"),
+        (QUICK, [NEVER] * 12, "fail", "fails where it did not: in 12 of 12 runs, before in 0; at least 7.75 s slower"),
+        ([NEVER] * 12, QUICK, "pass", "fails less often: in 0 of 12 runs, before in 12"),
+        (QUICK, [NEVER, *QUICK[1:]], "inconclusive", "fails in 1 of 12 runs, before in 0: that may be chance"),
+        (QUICK[:3], SLOW[:3], "inconclusive", "too few runs to show a difference"),
+        (QUICK, [None] * 12, "inconclusive", "12 of 12 pairs decided nothing: a member did not start"),
+        ([], [], "inconclusive", "too few runs"),
+    ],
+)
+def test_a_difference_is_told_with_its_bounds(base: Runs, head: Runs, verdict: str, sentence: str) -> None:
+    """Want of evidence is never a pass."""
+    found = difference(base, head)
+    assert sentence in found.sentence
+    assert overall([found])[0] == verdict
+
+
+@pytest.mark.parametrize("scenarios", [1, 5])
+def test_equal_builds_are_seldom_called_different_and_a_doubling_is_found(scenarios: int) -> None:
+    """In a thousand comparisons with the default number of runs, however many scenarios each has."""
+    seeds = range(examples(1000))
+    claimed = sum(any(one.kind != "same" for one in compared(factor=1, seed=seed, scenarios=scenarios)) for seed in seeds)
+    found = sum(compared(factor=2, seed=seed, scenarios=scenarios)[0].kind == "slower" for seed in seeds)
+    assert claimed <= FALSE_CLAIMS * len(seeds)
+    assert found >= 0.95 * len(seeds)
+
+
+@pytest.mark.slow
+def test_slower_is_said_exactly_where_scipy_rejects() -> None:
+    """For exact times the bounds are those of the signed-rank test."""
+    stats, chance = pytest.importorskip("scipy.stats"), random.Random(1)
+    for _ in range(200):
+        base, head = ([int(chance.gauss(mean, 1) * SECOND) for _ in range(12)] for mean in (10, 11))
+        found = difference(*([ObjectiveResult(failed=False, lo=time, hi=time) for time in times] for times in (base, head)))
+        assert (found.kind == "slower") == (stats.wilcoxon(head, base, alternative="greater").pvalue <= FALSE_CLAIMS / 4)
