@@ -11,7 +11,7 @@ from statistics import NormalDist
 from meshkit_chaos.culprit.commits import Commit, CommitRange
 from meshkit_chaos.culprit.comparing import BuildDifference, differences, usual_pairs
 from meshkit_chaos.culprit.search import CulpritSearch, SearchSettings, SearchState
-from meshkit_chaos.culprit.trials import Aim, CommitTrial, ObjectiveResult
+from meshkit_chaos.culprit.trials import CommitTrial, ObjectiveResult, StrikeAim
 from meshkit_chaos.slo import Duration
 
 SECOND = 10**9
@@ -21,7 +21,7 @@ RUN_MINUTES, BUILD_MINUTES = 1, 3
 KINDS = ("hangs", "slower", "moment", "noisy")
 SETTINGS = SearchSettings(window=Duration(WINDOW))
 
-Mesh = Callable[[int, Aim], ObjectiveResult | None]
+Mesh = Callable[[int, StrikeAim], ObjectiveResult | None]
 """One run of a commit; None: it had no verdict."""
 
 
@@ -65,7 +65,7 @@ def planted(kind: str, *, rate: float, seed: int, most: int = 200) -> Planted:
     culprit, innocent, phase = chance.randint(1, count), chance.randint(1, count), chance.random()
     slowed = LIMIT / SECOND * exp(SCATTER * NormalDist().inv_cdf(min(rate, 0.99999)))
 
-    def mesh(commit: int, aim: Aim) -> ObjectiveResult:
+    def mesh(commit: int, aim: StrikeAim) -> ObjectiveResult:
         bad, usual = commit >= culprit, 1.2 * (1.4 if kind == "noisy" and commit >= innocent else 1)
         if kind == "slower":
             return measured((slowed if bad else usual) * chance.lognormvariate(0, SCATTER))
@@ -111,7 +111,7 @@ def searched(
 
 def trial_of(result: ObjectiveResult | None) -> CommitTrial:
     results, problem = ({"leader": result}, "") if result else ({}, "a member did not start")
-    return CommitTrial(id="", commit="", aim=Aim(seed=0), purpose="compare", results=results, problem=problem)
+    return CommitTrial(id="", commit="", aim=StrikeAim(seed=0), purpose="compare", results=results, problem=problem)
 
 
 def compared(*, factor: float, seed: int, scenarios: int = 1) -> tuple[BuildDifference, ...]:

@@ -12,7 +12,7 @@ from made_up_histories import KINDS, SECOND, SETTINGS, Mesh, line_of, measured, 
 from meshkit_chaos.culprit.commits import positions
 from meshkit_chaos.culprit.explaining import answer, remarks
 from meshkit_chaos.culprit.search import PATIENCE, CulpritSearch, SearchState
-from meshkit_chaos.culprit.trials import Aim, held_to
+from meshkit_chaos.culprit.trials import StrikeAim, held_to
 
 
 def taking(seconds: Callable[[int], float]) -> Mesh:
@@ -62,7 +62,7 @@ def test_times_and_moments_save_runs() -> None:
 
 def test_it_strikes_where_it_is_known_to_have_failed() -> None:
     """Of two moments from history, the one that fails today gets all further runs."""
-    stale, sore = Aim(seed=5, moment=1234), Aim(seed=6, moment=4321)
+    stale, sore = StrikeAim(seed=5, moment=1234), StrikeAim(seed=6, moment=4321)
     settings = replace(SETTINGS, aims=(stale, sore))
     search, state = searched(
         line_of(20), lambda commit, aim: measured(6 if commit > 7 and aim == sore else 1), settings=settings

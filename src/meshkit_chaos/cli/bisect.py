@@ -23,7 +23,7 @@ from meshkit_chaos.culprit.explaining import bisect_text
 from meshkit_chaos.culprit.results import BisectResult
 from meshkit_chaos.culprit.search import SearchSettings
 from meshkit_chaos.culprit.trial_log import TrialLog
-from meshkit_chaos.culprit.trials import Aim
+from meshkit_chaos.culprit.trials import StrikeAim
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.judge.phrases import counted, listed
 from meshkit_chaos.plan.spreading import drawn_moment
@@ -226,7 +226,7 @@ def _settings(scenario: Scenario, asked: _Asked, night: RedNight | None) -> Sear
     aims = night.aims if night else ()
     if asked.seed is not None or asked.moment is not None:
         seed = asked.seed or 0
-        aims = (Aim(seed=seed, moment=(drawn_moment(spread, seed=seed) if asked.moment is None else asked.moment).ns),)
+        aims = (StrikeAim(seed=seed, moment=(drawn_moment(spread, seed=seed) if asked.moment is None else asked.moment).ns),)
     return SearchSettings(
         certainty=asked.certainty,
         objective=asked.objective or (night.objective if night and night.objective in judged else ""),

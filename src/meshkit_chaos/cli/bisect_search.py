@@ -13,7 +13,7 @@ from meshkit_chaos.cli.run_targets import environment_class
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.culprit.builds import CommitBuild
 from meshkit_chaos.culprit.commits import GOOD, CommitRange, positions
-from meshkit_chaos.culprit.explaining import answer, remarks, tried_commits
+from meshkit_chaos.culprit.explaining import answer, percent, remarks, tried_commits
 from meshkit_chaos.culprit.results import BisectResult
 from meshkit_chaos.culprit.search import UNDECIDED_RUNS, CulpritSearch, SearchSettings, SearchState
 from meshkit_chaos.culprit.trial_log import TrialLog
@@ -138,6 +138,6 @@ class Bisection:
 
 
 def _doing(state: SearchState, trial: CommitTrial) -> str:
-    if trial.purpose == "search" and state.suspects is not None:
-        return counted(state.suspects.commits.bit_count(), "suspect")
+    if trial.purpose == "search" and state.likeliest is not None:
+        return f"{percent(state.likeliest.certainty)} certain"
     return {"reproduce": "the bad build", "confirm": "to confirm"}.get(trial.purpose, "for a second step")

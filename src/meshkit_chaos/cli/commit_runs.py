@@ -25,7 +25,7 @@ from meshkit_chaos.clock import SystemClock, ulid
 from meshkit_chaos.culprit.builds import CommitBuilds, recipe_of
 from meshkit_chaos.culprit.commits import Commit
 from meshkit_chaos.culprit.repository import SourceRepository
-from meshkit_chaos.culprit.trials import Aim, CommitTrial, TrialPurpose, problem_of, results_of
+from meshkit_chaos.culprit.trials import CommitTrial, StrikeAim, TrialPurpose, problem_of, results_of
 from meshkit_chaos.culprit.worktrees import worktrees_for
 from meshkit_chaos.environments.permission import CommandUse, refuse
 from meshkit_chaos.environments.resolving import with_variables
@@ -100,7 +100,7 @@ class CommitRunner:
             place.permit(scenarios, allow=self.options.allow)
             conceal(place.redactor.text)
 
-    def run(self, scenario: Scenario, commit: Commit, *, aim: Aim, purpose: TrialPurpose) -> CommitTrial:
+    def run(self, scenario: Scenario, commit: Commit, *, aim: StrikeAim, purpose: TrialPurpose) -> CommitTrial:
         """One run, recorded as any other. Raises CannotRun, EnvironmentDirty, and KeyboardInterrupt after a rollback."""
         clock, environment = SystemClock(), self.builds.deployed(self.environment, commit)
         name, began = ulid(clock), clock.monotonic_ns()

@@ -23,7 +23,7 @@ from meshkit_chaos.culprit.commits import Commit
 from meshkit_chaos.culprit.comparing import TrialPair, differences, usual_pairs
 from meshkit_chaos.culprit.comparison_text import compare_markdown, compare_text, overall
 from meshkit_chaos.culprit.results import CompareResult
-from meshkit_chaos.culprit.trials import Aim
+from meshkit_chaos.culprit.trials import StrikeAim
 from meshkit_chaos.errors import ChaosError, EnvironmentBusy, UsageError
 from meshkit_chaos.judge.phrases import counted, listed
 from meshkit_chaos.plan.spreading import drawn_moment
@@ -48,11 +48,11 @@ class _Turns:
     moment: Duration | None
     spread: Duration
 
-    def aim(self, scenario: Scenario, number: int) -> Aim:
+    def aim(self, scenario: Scenario, number: int) -> StrikeAim:
         if self.moment is not None:
-            return Aim(seed=self.seed, moment=self.moment.ns)
+            return StrikeAim(seed=self.seed, moment=self.moment.ns)
         spread = scenario.spread if scenario.spread.ns else self.spread
-        return Aim(seed=self.seed + number, moment=drawn_moment(spread, seed=self.seed + number).ns)
+        return StrikeAim(seed=self.seed + number, moment=drawn_moment(spread, seed=self.seed + number).ns)
 
 
 @click.command("compare", epilog="Example: meshkit-chaos compare origin/main HEAD --changed --allow-commands")

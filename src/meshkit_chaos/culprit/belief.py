@@ -24,7 +24,7 @@ from meshkit_chaos.culprit.likelihood import (
     steady_rate,
     summed,
 )
-from meshkit_chaos.culprit.trials import Aim
+from meshkit_chaos.culprit.trials import StrikeAim
 
 _NO_COMMIT: Final = 0.1
 """Before any run: the chance that a failure is no commit's doing."""
@@ -36,7 +36,7 @@ _NEGLIGIBLE: Final = 1e-5
 
 class SeriesKey(NamedTuple):
     machine: str
-    aim: Aim
+    aim: StrikeAim
 
 
 class CommitRuns(NamedTuple):

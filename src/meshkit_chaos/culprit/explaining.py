@@ -4,12 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from math import floor, inf
+from typing import Final
 
 from meshkit_chaos.culprit.commits import GOOD, CommitSet, positions
 from meshkit_chaos.culprit.results import BisectResult, TriedCommit
 from meshkit_chaos.culprit.search import CulpritSearch, SearchState
 from meshkit_chaos.culprit.trials import ObjectiveResult
 from meshkit_chaos.judge.phrases import counted, listed, say, say_time
+
+_WORTH_A_LOOK: Final = 0.25
 
 
 def percent(certainty: float) -> str:
@@ -40,6 +43,8 @@ def remarks(search: CulpritSearch, state: SearchState) -> Iterator[str]:
     commits = search.history.commits
     if state.outcome == "found" and state.suspects is not None:
         yield from _of_the_culprit(search, state.suspects.commits.bit_length() - 1)
+    if state.likeliest is not None and state.likeliest.certainty >= _WORTH_A_LOOK:
+        yield f"Most likely so far: {_named(search, state.likeliest.commits)} ({percent(state.likeliest.certainty)})."
     for step in state.steps:
         yield f"It came in steps, and also got worse with {_named(search, step.commits)} ({percent(step.certainty)} certain)."
     good = _results(search, GOOD)

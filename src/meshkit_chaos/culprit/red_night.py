@@ -11,7 +11,7 @@ from typing import Final
 
 from msgspec import Struct
 
-from meshkit_chaos.culprit.trials import Aim
+from meshkit_chaos.culprit.trials import StrikeAim
 from meshkit_chaos.dashboard.changes.blame import SCENARIO_RESULTS, explaining_change, since_last_pass
 from meshkit_chaos.dashboard.changes.lasting_changes import lasting_changes, runs_in_order
 from meshkit_chaos.dashboard.shared.branches import branch_of
@@ -32,7 +32,7 @@ class RedNight(Struct, frozen=True, kw_only=True):
     good: str
     bad: str
     objective: str
-    aims: tuple[Aim, ...]
+    aims: tuple[StrikeAim, ...]
     window: int
     current: bool
     first: bool
@@ -63,7 +63,7 @@ def _red_night(results: Sequence[PastScenario]) -> RedNight | None:
         good=good.subject["commit"] if good else "",
         bad=bad.subject["commit"],
         objective=max(missed, key=missed.__getitem__, default=""),
-        aims=tuple(dict.fromkeys(Aim(seed=run.seed, moment=run.moment or 0) for run in runs))[:_MOST_AIMS],
+        aims=tuple(dict.fromkeys(StrikeAim(seed=run.seed, moment=run.moment or 0) for run in runs))[:_MOST_AIMS],
         window=max((run.spread or 0 for run in runs), default=0),
         current=line[0] is failed,
         first=[one.verdict for one in line[:2]] == ["fail", "pass"],

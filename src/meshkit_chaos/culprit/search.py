@@ -14,7 +14,7 @@ from typing import Final, Literal, NamedTuple
 from meshkit_chaos.culprit.belief import Belief, CommitRuns, Observed, SeriesKey, who_broke_it, who_made_it_worse
 from meshkit_chaos.culprit.commits import GOOD, CommitRange, CommitSet, positions, set_of
 from meshkit_chaos.culprit.likelihood import RunTally, summed, tally_of
-from meshkit_chaos.culprit.trials import Aim, CommitTrial, TrialPurpose
+from meshkit_chaos.culprit.trials import CommitTrial, StrikeAim, TrialPurpose
 from meshkit_chaos.plan.spreading import drawn_moment
 from meshkit_chaos.slo import Duration
 
@@ -38,14 +38,14 @@ class SearchSettings:
 
     certainty: float = 0.95
     objective: str = ""
-    aims: tuple[Aim, ...] = ()
+    aims: tuple[StrikeAim, ...] = ()
     window: Duration = field(default_factory=lambda: Duration(0))
     machine: str = ""
 
 
 class NextRun(NamedTuple):
     commit: int
-    aim: Aim
+    aim: StrikeAim
     purpose: TrialPurpose
 
 
@@ -58,13 +58,17 @@ class Suspects(NamedTuple):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SearchState:
-    """``next_run`` is None when the search is over. ``steps``: other commits that made it worse. ``aim``: where it fails."""
+    """``next_run`` is None when the search is over. ``steps``: other commits that made it worse. ``aim``: where it fails.
+
+    ``likeliest``: who is ahead while there is no answer.
+    """
 
     outcome: SearchOutcome
     next_run: NextRun | None = None
     suspects: Suspects | None = None
+    likeliest: Suspects | None = None
     steps: tuple[Suspects, ...] = ()
-    aim: Aim | None = None
+    aim: StrikeAim | None = None
 
 
 def stated(chance: float) -> float:
@@ -117,7 +121,7 @@ class CulpritSearch:
             return SearchState(outcome="good-fails-too", suspects=Suspects(0, stated(belief.nobody)), aim=aim)
         run = self._confirming(leader, aim) if leader.certainty >= self.settings.certainty else self._searching(belief)
         if run is not None or leader.certainty < self.settings.certainty:
-            return SearchState(outcome="unfinished", next_run=run, suspects=self._remaining(belief), aim=aim)
+            return SearchState(outcome="unfinished", next_run=run, suspects=self._remaining(belief), likeliest=leader, aim=aim)
         steps, run = self._second_steps(leader, aim)
         outcome: SearchOutcome = "found" if leader.commits.bit_count() == 1 else "one-of"
         return SearchState(outcome=outcome, next_run=run, suspects=leader, steps=steps, aim=aim)
@@ -173,7 +177,7 @@ class CulpritSearch:
         if tried >= PATIENCE or any(trial.machine == machine for trial in self._failures):
             return None
         turn, again = divmod(tried, 2) if known else (tried, 0)
-        fresh = Aim(seed=turn + 1, moment=drawn_moment(self.settings.window, seed=turn + 1).ns)
+        fresh = StrikeAim(seed=turn + 1, moment=drawn_moment(self.settings.window, seed=turn + 1).ns)
         return NextRun(self.history.bad, known[turn % len(known)] if again else fresh, "reproduce")
 
     def _searching(self, belief: Belief) -> NextRun | None:
@@ -209,7 +213,7 @@ class CulpritSearch:
                 break
         return Suspects(commits, stated(chance))
 
-    def _confirming(self, leader: Suspects, aim: Aim) -> NextRun | None:
+    def _confirming(self, leader: Suspects, aim: StrikeAim) -> NextRun | None:
         """Nobody is named whose commit was not seen to fail. The ends are run, too: a second step shows only beside them."""
         before, culprit = self.around(leader.commits)
         if not self._failing >> culprit & 1:
@@ -217,7 +221,7 @@ class CulpritSearch:
         wanted = (culprit, *before, GOOD, self.history.bad)
         return next((NextRun(commit, aim, "confirm") for commit in wanted if self._runs[commit] < _CONFIRMING_RUNS), None)
 
-    def _second_steps(self, leader: Suspects, aim: Aim) -> tuple[tuple[Suspects, ...], NextRun | None]:
+    def _second_steps(self, leader: Suspects, aim: StrikeAim) -> tuple[tuple[Suspects, ...], NextRun | None]:
         """Search the commits without the culprit, and those with it, as long as their runs seem to differ among themselves."""
         after = self.history.descendants[next(positions(leader.commits))]
         may_run = sum(trial.purpose == "second step" for trial in self.trials) < _SECOND_STEP_RUNS

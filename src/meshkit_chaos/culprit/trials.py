@@ -12,7 +12,7 @@ from meshkit_chaos.judge.verdict import Verdict
 TrialPurpose = Literal["reproduce", "search", "confirm", "second step", "compare"]
 
 
-class Aim(Struct, frozen=True, kw_only=True):
+class StrikeAim(Struct, frozen=True, kw_only=True):
     """What makes a run strike as another one did: its seed, and the moment in ns after the baseline."""
 
     seed: int
@@ -33,7 +33,7 @@ class CommitTrial(Struct, frozen=True, kw_only=True):
 
     id: str
     commit: str
-    aim: Aim
+    aim: StrikeAim
     purpose: TrialPurpose
     results: dict[str, ObjectiveResult]
     machine: str = ""
