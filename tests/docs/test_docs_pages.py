@@ -20,6 +20,7 @@ from meshkit_chaos.faults import CATALOGUE
 from meshkit_chaos.gate.load import load_policy
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.judge.exit_code import DIRTY, FAIL, PASS, UNDECIDED
+from meshkit_chaos.pipelines.matrix import load_matrix
 from meshkit_chaos.pipelines.definition import read_definition
 from meshkit_chaos.promql.subset import AGGREGATIONS, FUNCTIONS
 from meshkit_chaos.scenario.environment import EnvironmentDescription
@@ -59,7 +60,7 @@ def test_every_command_and_option_is_documented() -> None:
 def test_every_event_kind_is_documented() -> None:
     """The page of the journal has a section for each kind of event."""
     page = Page(DOCS / "reference" / "journal.md")
-    kinds = {kind.__struct_config__.tag for kind in ev.AnyEvent.__args__}
+    kinds = {"clusters:": load_matrix, kind.__struct_config__.tag for kind in ev.AnyEvent.__args__}
     assert {kind.replace(".", "") for kind in kinds} <= page.anchors()
 
 
