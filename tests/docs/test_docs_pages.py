@@ -20,8 +20,8 @@ from meshkit_chaos.faults import CATALOGUE
 from meshkit_chaos.gate.load import load_policy
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.judge.exit_code import DIRTY, FAIL, PASS, UNDECIDED
-from meshkit_chaos.pipelines.matrix import load_matrix
 from meshkit_chaos.pipelines.definition import read_definition
+from meshkit_chaos.pipelines.matrix import load_matrix
 from meshkit_chaos.promql.subset import AGGREGATIONS, FUNCTIONS
 from meshkit_chaos.scenario.environment import EnvironmentDescription
 from meshkit_chaos.scenario.load import Loaded, load_environment, load_scenarios
@@ -60,7 +60,7 @@ def test_every_command_and_option_is_documented() -> None:
 def test_every_event_kind_is_documented() -> None:
     """The page of the journal has a section for each kind of event."""
     page = Page(DOCS / "reference" / "journal.md")
-    kinds = {"clusters:": load_matrix, kind.__struct_config__.tag for kind in ev.AnyEvent.__args__}
+    kinds = {kind.__struct_config__.tag for kind in ev.AnyEvent.__args__}
     assert {kind.replace(".", "") for kind in kinds} <= page.anchors()
 
 
@@ -162,6 +162,7 @@ def test_every_kind_of_environment_and_fault_has_its_place_in_the_manual() -> No
 def loader(text: str) -> Callable[..., Loaded[Any]]:
     """What reads a document with these keys."""
     kinds = {"tests:": load_tests, "requirements:": load_policy, "routes:": load_routing, "scenarios:": load_scenarios}
+    kinds["clusters:"] = load_matrix
     return next((load for key, load in kinds.items() if re.search(rf"^{key}", text, re.MULTILINE)), load_environment)
 
 
