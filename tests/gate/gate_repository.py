@@ -66,7 +66,10 @@ def git(*arguments: str) -> str:
 def committed(message: str) -> str:
     git("add", "-A")
     git("commit", "-q", "-m", message)
-    return git("rev-parse", "HEAD")
+    # Builds here are called c1, c2 and so on. The gate takes a commit whose hash begins so for the one under test.
+    while (commit := git("rev-parse", "HEAD")).startswith("c"):
+        git("commit", "-q", "--amend", "-m", message, "-m", commit)
+    return commit
 
 
 def put(name: str, text: str | None = None, commit: str = "c1") -> None:

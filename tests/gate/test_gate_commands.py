@@ -273,7 +273,7 @@ def test_renewals_are_counted_although_the_old_ones_are_gone(repository: Path) -
     put("one", TOO_STRICT)
     base = committed("what is reviewed")
     for name in ("first", "second"):
-        accepted("--id", name, "--reason", f"known, for the {name} time")  # two of the same words in one second are one
+        accepted("--id", name, "--reason", f"known, for the {name} time")
         committed(name)
     assert check("--overrides-ref", "main", "--log", "state/gate.jsonl").code == 0
     (repository / "chaos-overrides.yaml").unlink()
@@ -294,7 +294,7 @@ def test_the_command_that_is_printed_works_once_it_is_merged(repository: Path) -
     """Overrides that were deleted are counted before one is written, too, and the command asks for who is needed."""
     put("one", TOO_STRICT)
     for name in ("first", "second"):
-        accepted("--id", name, "--reason", f"known, for the {name} time")  # two of the same words in one second are one
+        accepted("--id", name, "--reason", f"known, for the {name} time")
         committed(name)
         (repository / "chaos-overrides.yaml").unlink()
         committed(f"{name} is over")
