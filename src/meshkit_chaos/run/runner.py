@@ -79,7 +79,7 @@ async def run_once(order: Order, clock: Clock) -> ev.Outcome:
         )
         if order.watched:
             try:
-                watchdog = Watchdog.start(order.folder, keep=order.leases, then=order.then)
+                watchdog = Watchdog.start(order.folder, keep=order.leases, then=order.then, meanwhile=gc.collect)
             except CannotRun as error:  # nothing was touched yet: the record says why, and has its end
                 journal.append(ev.AbortDecided(reason=error.message))
                 journal.append(ev.RunFinished(outcome="aborted"), sync=True)
@@ -155,8 +155,7 @@ def _without_pauses(order: Order) -> Iterator[None]:
     if not order.watched:
         yield
         return
-    gc.collect()
-    gc.freeze()
+    gc.freeze()  # what earlier runs left was collected while the watchdog started
     try:
         yield
     finally:

@@ -48,8 +48,18 @@ class Watchdog:
         self._next_sign: asyncio.TimerHandle | None = None
 
     @classmethod
-    def start(cls, run_folder: Path, *, keep: tuple[int, ...] = (), then: Then = NOTHING_MORE) -> Watchdog:
-        """Start it and wait until it watches. ``keep``: descriptors (leases) it holds as long as it lives. Raises CannotRun."""
+    def start(
+        cls,
+        run_folder: Path,
+        *,
+        keep: tuple[int, ...] = (),
+        then: Then = NOTHING_MORE,
+        meanwhile: Callable[[], object] = lambda: None,
+    ) -> Watchdog:
+        """Start it and wait until it watches. Raises CannotRun.
+
+        ``keep``: descriptors (leases) it holds as long as it lives. ``meanwhile``: what to do while its interpreter starts.
+        """
         me = stat_of(os.getpid())
         assert me is not None
         log = run_folder / LOG
@@ -64,6 +74,7 @@ class Watchdog:
                 pass_fds=keep,
                 env={**os.environ, **then.env},
             )
+        meanwhile()
         assert process.stdout is not None
         with process.stdout as out:
             readable, _, _ = select.select([out], [], [], _READY_WITHIN_S)

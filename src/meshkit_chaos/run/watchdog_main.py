@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import gc
 import os
 import select
 import signal
@@ -71,7 +72,10 @@ def _watch(tail: _Tail, runner: int | None, clock: Clock, signs: SignsOfLife) ->
     poll = select.poll()
     if runner is not None:
         poll.register(runner, select.POLLIN)
-    while runner is not None and not poll.poll(_LOOK_EVERY_MS):
+    poll.register(signs.descriptor, select.POLLHUP)  # closed when the run is over: the journal is looked at without delay
+    while runner is not None and runner not in (woken := dict(poll.poll(_LOOK_EVERY_MS))):
+        if signs.descriptor in woken:
+            poll.unregister(signs.descriptor)
         deadline, now = tail.deadline(), clock.monotonic_ns()
         silent = signs.missing(now)
         if tail.finished:
@@ -80,7 +84,7 @@ def _watch(tail: _Tail, runner: int | None, clock: Clock, signs: SignsOfLife) ->
         if late or silent:
             with contextlib.suppress(ProcessLookupError):  # it may end in this very instant, and must be undone all the more
                 signal.pidfd_send_signal(runner, signal.SIGKILL)
-            poll.poll(2000)
+            select.select([runner], [], [], 2)
             why = "a deadline passed" if late else f"no sign of life for {signs.limit_ns // 10**9} s"
             return f"{why}: the runner hung and was killed"
     tail.deadline()
@@ -98,7 +102,7 @@ class SignsOfLife:
     def __init__(self, descriptor: int, pid: int, *, limit_ns: int = _SILENT_NS) -> None:
         os.set_blocking(descriptor, False)
         self.limit_ns = limit_ns
-        self._descriptor = descriptor
+        self.descriptor = descriptor
         self._pid = pid
         self._looked: int | None = None
         self._silent_ns = 0
@@ -112,7 +116,7 @@ class SignsOfLife:
 
     def _heard(self) -> bool:
         with contextlib.suppress(BlockingIOError):
-            os.read(self._descriptor, _SIGNS)
+            os.read(self.descriptor, _SIGNS)
             return True  # no bytes at all: it was closed
         stat = stat_of(self._pid)
         return stat is None or stat[0] == "D"
@@ -175,4 +179,5 @@ def _reverting(record: Record) -> dict[str, int]:
 
 
 if __name__ == "__main__":
+    gc.freeze()  # the runner waits for this process to end: Python need not take its modules apart
     sys.exit(main())
