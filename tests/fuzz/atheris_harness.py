@@ -18,7 +18,7 @@ with atheris.instrument_imports(include=["meshkit_chaos"]):
     from meshkit_chaos.journal.blocks import decode_block
     from meshkit_chaos.journal.record import Record
     from meshkit_chaos.journal.store import read_lines
-    from meshkit_chaos.judge import judge
+    from meshkit_chaos.judge.judge import judge
     from meshkit_chaos.measure.exposition import Wanted, parse
     from meshkit_chaos.promql import PromQLError
     from meshkit_chaos.promql import parse as parse_query

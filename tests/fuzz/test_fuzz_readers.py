@@ -22,7 +22,7 @@ from meshkit_chaos.journal.blocks import Block, decode_block
 from meshkit_chaos.journal.reading import read_record
 from meshkit_chaos.journal.record import Record, fault_windows, outstanding
 from meshkit_chaos.journal.store import JOURNAL, SAMPLES, read_lines
-from meshkit_chaos.judge import judge
+from meshkit_chaos.judge.judge import judge
 from meshkit_chaos.measure.exposition import Parsed, Wanted, parse
 from meshkit_chaos.measure.frames import UnusableAnswer, fetched
 from meshkit_chaos.measure.prometheus_api import PrometheusApi

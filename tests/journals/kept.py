@@ -6,7 +6,7 @@ from pathlib import Path
 
 from meshkit_chaos.journal.reading import read_record
 from meshkit_chaos.journal.store import JOURNAL
-from meshkit_chaos.judge import judge
+from meshkit_chaos.judge.judge import judge
 from meshkit_chaos.slo.codec import encode_pretty
 
 EXPECTED = "expected-verdict.json"

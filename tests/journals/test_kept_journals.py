@@ -14,7 +14,7 @@ from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.reading import read_record
 from meshkit_chaos.journal.record import Record, fault_windows, outstanding, phase_spans
 from meshkit_chaos.journal.store import JOURNAL, read_lines
-from meshkit_chaos.judge import judge
+from meshkit_chaos.judge.judge import judge
 from meshkit_chaos.run.watchdog_main import earliest_deadline
 
 each_kept = pytest.mark.parametrize("folder", folders(), ids=lambda folder: folder.name)

@@ -15,7 +15,7 @@ from meshkit_chaos.indicators import Facts
 from meshkit_chaos.journal.record import Record
 from meshkit_chaos.journal.recorder import MemberSamples, Recorder, Sample
 from meshkit_chaos.journal.samples import Round
-from meshkit_chaos.judge import series_of
+from meshkit_chaos.judge.indicators import series_of
 from meshkit_chaos.promql import labels_of
 from meshkit_chaos.run.live_indicators import Sight
 from meshkit_chaos.slo import Band, Duration, Indicator, Probe, TcpCheck

@@ -10,8 +10,10 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from staged_run import Staged
 
-from meshkit_chaos.judge import chances, decide, exit_code, extra_runs, invocation_verdict, join, judge, refused, sees
-from meshkit_chaos.judge.repeats import blame, decide_scenario
+from meshkit_chaos.judge.exit_code import exit_code
+from meshkit_chaos.judge.invocation import invocation_verdict
+from meshkit_chaos.judge.judge import judge, refused
+from meshkit_chaos.judge.repeats import blame, chances, decide, decide_scenario, extra_runs, join, sees
 from meshkit_chaos.judge.verdict import EnvironmentName, Finding, Verdict, VerdictName
 from meshkit_chaos.scenario.model import Repeats
 

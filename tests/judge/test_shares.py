@@ -11,7 +11,7 @@ from staged_run import MS, S, Staged, Value
 
 from meshkit_chaos.journal.record import PhaseSpan
 from meshkit_chaos.journal.samples import Samples
-from meshkit_chaos.judge import judge
+from meshkit_chaos.judge.judge import judge
 from meshkit_chaos.judge.shares import LookSpan, Tolerance, measure, verdict_of
 from meshkit_chaos.judge.verdict import Finding
 from meshkit_chaos.slo import Duration, Goodness, Objective, Ratio

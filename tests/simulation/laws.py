@@ -16,7 +16,7 @@ from whole_runs import Simulated
 from meshkit_chaos.faults import CATALOGUE, Kill, Pause, Shape, Stop
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.record import outstanding
-from meshkit_chaos.judge import judge
+from meshkit_chaos.judge.judge import judge
 from meshkit_chaos.plan import InjectNode
 from meshkit_chaos.slo.codec import encode_pretty
 

@@ -20,7 +20,8 @@ from meshkit_chaos.errors import JournalUnwritable
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.reading import read_record
 from meshkit_chaos.journal.record import Record
-from meshkit_chaos.judge import Verdict, judge
+from meshkit_chaos.judge.judge import judge
+from meshkit_chaos.judge.verdict import Verdict
 from meshkit_chaos.plan import Plan, capabilities_of, make_plan
 from meshkit_chaos.run.engine import Engine
 from meshkit_chaos.run.runner import Order, _started

@@ -11,7 +11,7 @@ def collect_rarely() -> None:
 
     With Python's own thresholds, a third of the time that lint needs for a large document went into looking through them.
     """
-    gc.set_threshold(50_000, 20, 100)
+    gc.set_threshold(200_000, 20, 100)
 
 
 def main() -> None:
@@ -24,4 +24,6 @@ def main() -> None:
     collect_rarely()
     from meshkit_chaos.cli.app import run  # noqa: PLC0415  # as above
 
-    sys.exit(run(sys.argv[1:]))
+    code = run(sys.argv[1:])
+    gc.freeze()  # else Python takes all modules apart, cycle by cycle, before it ends: a tenth of a short command
+    sys.exit(code)

@@ -17,13 +17,12 @@ from meshkit_chaos.cli.reading import (
     POLICY,
     ROUTES,
     SCENARIOS,
+    TESTS,
     labels_beside,
     load_both,
     load_scenarios_for,
     read_document,
 )
-from meshkit_chaos.cli.rehearse import TESTS
-from meshkit_chaos.cli.timeline import timeline
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.errors import CannotRun, Problem, UsageError
 from meshkit_chaos.judge.phrases import counted
@@ -281,6 +280,7 @@ def plan_command(
     Ends with 2 if something cannot run.
     """
     from meshkit_chaos.campaign.selection import select  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.cli.timeline import timeline  # noqa: PLC0415  # start-up time
     from meshkit_chaos.environments.kinds.driver import driver_of  # noqa: PLC0415  # start-up time
     from meshkit_chaos.plan import capabilities_of, make_plan  # noqa: PLC0415  # start-up time
 

@@ -13,6 +13,7 @@ if TYPE_CHECKING:
     from meshkit_chaos.scenario.model import ScenarioFile
 
 SCENARIOS: Final = "chaos-scenarios.yaml"
+TESTS: Final = "chaos-scenarios.test.yaml"
 POLICY: Final = "chaos-gate.yaml"
 OVERRIDES: Final = "chaos-overrides.yaml"
 ROUTES: Final = "chaos-notify.yaml"

@@ -13,7 +13,7 @@ import click
 
 from meshkit_chaos.cli.app import say
 from meshkit_chaos.cli.options import FORMAT, json_text
-from meshkit_chaos.cli.reading import load_both, read_document, refused
+from meshkit_chaos.cli.reading import TESTS, load_both, read_document, refused
 from meshkit_chaos.errors import DocumentError, JournalDamaged, Problem, UsageError
 
 if TYPE_CHECKING:
@@ -22,7 +22,6 @@ if TYPE_CHECKING:
     from meshkit_chaos.scenario.model import Scenario, ScenarioFile
     from meshkit_chaos.scenario.world import ScenarioTest, TestFile
 
-TESTS: Final = "chaos-scenarios.test.yaml"
 NOT_AS_EXPECTED: Final = 1
 _MEMORY: Final = Path("/dev/shm")  # noqa: S108  # the records of tests live for a moment: no disk has to sync them
 

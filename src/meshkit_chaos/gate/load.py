@@ -48,10 +48,10 @@ from meshkit_chaos.gate.policy import (
 )
 from meshkit_chaos.gate.renewals import MOST_ALONE, with_renewals
 from meshkit_chaos.gate.schedule import zone
+from meshkit_chaos.scenario.admission import Loaded, admitted, loaded, without_echoes
 from meshkit_chaos.scenario.filling import filled
 from meshkit_chaos.scenario.findings import At, Findings
 from meshkit_chaos.scenario.lint_names import Labels, lint_name
-from meshkit_chaos.scenario.load import Loaded, admitted, loaded, without_echoes
 from meshkit_chaos.scenario.yaml_positions import compose
 
 _RECORDED_CLASS: Final = re.compile(r"-[0-9a-f]{8}$")

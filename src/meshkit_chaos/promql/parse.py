@@ -10,6 +10,7 @@ import re
 from collections.abc import Callable
 from datetime import timedelta
 from difflib import get_close_matches
+from functools import lru_cache
 from typing import Any, Final, cast
 
 import promql_parser as library
@@ -54,6 +55,7 @@ _CARDINALITY: Final[dict[str, Cardinality]] = {
 _MATCH_OPS: Final[dict[str, MatchOp]] = {"Equal": "=", "NotEqual": "!=", "Re": "=~", "NotRe": "!~"}
 
 
+@lru_cache(maxsize=1024)  # lint, plan, engine and judge each ask for the same few
 def parse(text: str) -> Query:
     """Read a query of the subset. Raises PromQLError or UnsupportedPromQL."""
     prepared = prepare(text)

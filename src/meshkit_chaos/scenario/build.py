@@ -7,10 +7,9 @@ that a fault does not have: whether the scenario makes sense is for the lint rul
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from dataclasses import dataclass
 from functools import partial
 
-from msgspec import structs
+from msgspec import Struct, structs
 
 from meshkit_chaos.scenario.build_indicators import MeasuredIndicator
 from meshkit_chaos.scenario.filling import filled
@@ -60,16 +59,14 @@ from meshkit_chaos.scenario.parameters import fault_parameters
 from meshkit_chaos.slo import Duration
 
 
-@dataclass(frozen=True, slots=True)
-class Placed:
+class Placed(Struct, frozen=True):
     """A step and where it stands."""
 
     step: Step
     at: At
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Draft:
+class Draft(Struct, frozen=True, kw_only=True):
     """A built scenario with its places. ``steps`` holds all steps, those inside branches too, in the order of the text.
 
     ``uses``: every reference to an indicator, with its place. ``shared``: the document's defaults.
@@ -155,8 +152,7 @@ def _prerequisite(need: MembersNeed | IndicatorNeed | CheckNeed, position: int) 
             return filled(CheckPrerequisite, need, name=need.name or f"check-{position}", check=need.check.value())
 
 
-@dataclass(frozen=True, slots=True)
-class _Steps:
+class _Steps(Struct, frozen=True):
     """Builds steps and numbers them as they are met, so that default ids are unique."""
 
     placed: list[Placed]

@@ -6,10 +6,10 @@ Takes the grammar's indicators and the environment; gives the frozen indicators 
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
 from typing import Final
 
-from msgspec import structs
+from msgspec import Struct, structs
+from msgspec.structs import replace
 
 from meshkit_chaos.scenario.checks import lint_check
 from meshkit_chaos.scenario.environment import EnvironmentDescription
@@ -30,8 +30,7 @@ _FASTEST_COMMAND: Final = Duration(10**9)
 _FASTEST_PROBE: Final = Duration(10**7)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class MeasuredIndicator:
+class MeasuredIndicator(Struct, frozen=True, kw_only=True):
     """``every``: the length of the rounds that its query is evaluated in. ``facts`` is None where the query cannot be read.
 
     ``reads``: the probes that its query names, whoever has them.
@@ -43,8 +42,7 @@ class MeasuredIndicator:
     reads: tuple[str, ...] = ()
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Surroundings:
+class Surroundings(Struct, frozen=True, kw_only=True):
     """What lies outside the scenario document: ``environment`` where it is known, and the length of a scraping round.
 
     ``exported``: what a target exports, where somebody looked.

@@ -7,8 +7,9 @@ there is an error; a value that is not there now may come later, so it is a warn
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
 from typing import Final
+
+from msgspec import Struct
 
 from meshkit_chaos.promql import Labels, Matcher, Query, Selector
 from meshkit_chaos.promql.syntax import Aggregation, walk
@@ -19,8 +20,7 @@ _ADDED: Final = frozenset({"instance", "member", "job"})
 _MOST_SHOWN: Final = 8
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Exported:
+class Exported(Struct, frozen=True, kw_only=True):
     """``series``: the label sets (without the name) of each metric. ``where``: the page, for messages."""
 
     where: str

@@ -6,13 +6,16 @@ Within a document of scenarios, and between it and a document that selects by it
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from typing import TYPE_CHECKING
 
 from msgspec import Struct
 
-from meshkit_chaos.scenario.build import Draft
 from meshkit_chaos.scenario.findings import At
 from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.scenario.names import alike, any_same
+
+if TYPE_CHECKING:  # a gate's policy is read without the grammar of scenarios
+    from meshkit_chaos.scenario.build import Draft
 
 
 class Labels(Struct, frozen=True, kw_only=True):

@@ -7,13 +7,13 @@ the warnings). Pure: whoever calls reads the file.
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterable
-from dataclasses import dataclass
-from typing import Any, Generic, TypeVar
+from typing import Any
 
-from pydantic import BaseModel, ValidationError
+from msgspec import Struct
+from pydantic import ValidationError
 
 from meshkit_chaos.errors import Problem
+from meshkit_chaos.scenario.admission import Loaded, admitted, loaded, without_echoes
 from meshkit_chaos.scenario.build import Draft, built_scenario
 from meshkit_chaos.scenario.build_environment import built_environment
 from meshkit_chaos.scenario.build_indicators import Surroundings, measured_indicators
@@ -28,23 +28,10 @@ from meshkit_chaos.scenario.kinds.choosing import grammar_for
 from meshkit_chaos.scenario.lint import lint_plans, lint_scenarios, lint_unused
 from meshkit_chaos.scenario.model import ScenarioFile
 from meshkit_chaos.scenario.refusal import Refuse
-from meshkit_chaos.scenario.yaml_positions import Composed, Node, compose
+from meshkit_chaos.scenario.yaml_positions import Node, compose
 from meshkit_chaos.slo import Duration
 
-Value = TypeVar("Value")
-Text = TypeVar("Text", bound=BaseModel)
-
-
-@dataclass(frozen=True, slots=True)
-class Loaded(Generic[Value]):
-    """``value`` is None if and only if there is an error among the problems. They are sorted by their place."""
-
-    value: Value | None
-    problems: tuple[Problem, ...]
-
-    @property
-    def errors(self) -> tuple[Problem, ...]:
-        return tuple(problem for problem in self.problems if problem.severity == "error")
+__all__ = ["Loaded", "admitted", "load_environment", "load_scenarios", "loaded", "without_echoes"]
 
 
 def load_scenarios(
@@ -102,28 +89,7 @@ def load_environment(data: bytes, *, path: str) -> Loaded[EnvironmentDescription
     return loaded(value, without_echoes(composed, (*problems, *findings.problems)))
 
 
-def loaded(value: Value | None, problems: Iterable[Problem]) -> Loaded[Value]:
-    ordered = sorted(set(problems), key=lambda problem: (problem.line, problem.column, problem.rule, problem.message))
-    wrong = any(problem.severity == "error" for problem in ordered)
-    return Loaded(None if wrong else value, tuple(ordered))
-
-
-def without_echoes(composed: Composed, problems: Iterable[Problem]) -> tuple[Problem, ...]:
-    """Leave out what the grammar said of a place that YAML itself was already wrong about."""
-    told = {(problem.line, problem.column) for problem in composed.problems}
-    return (*composed.problems, *(problem for problem in problems if (problem.line, problem.column) not in told))
-
-
-def admitted(model: type[Text], data: Any, *, root: Node, path: str) -> tuple[Text | None, list[Problem]]:
-    """The data as the grammar's model, or every problem that it has with it."""
-    try:
-        return model.model_validate(data), []
-    except ValidationError as error:
-        return None, grammar_problems(refusals(error), model=model, root=root, path=path)
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class _Read:
+class _Read(Struct, frozen=True, kw_only=True):
     """What the grammar admitted. ``positions``: where each admitted scenario stands in the document.
 
     ``broken``: indicators that it did not admit; None where that cannot be told. ``defaults_broken``: the defaults are missing

@@ -13,6 +13,7 @@ from pydantic import ValidationError
 
 from meshkit_chaos import promql
 from meshkit_chaos.promql import Labels
+from meshkit_chaos.scenario.admission import Loaded, loaded, without_echoes
 from meshkit_chaos.scenario.build_world import built_tests
 from meshkit_chaos.scenario.environment import EnvironmentDescription
 from meshkit_chaos.scenario.findings import At, Findings
@@ -20,7 +21,6 @@ from meshkit_chaos.scenario.grammar_lease import lint_lease
 from meshkit_chaos.scenario.grammar_problems import grammar_problems, refusals
 from meshkit_chaos.scenario.grammar_world import TestsText, WorldTestText
 from meshkit_chaos.scenario.lint_probe_series import lint_counted_probes, lint_probe_series
-from meshkit_chaos.scenario.load import Loaded, loaded, without_echoes
 from meshkit_chaos.scenario.model import Scenario, ScenarioFile
 from meshkit_chaos.scenario.near_names import close_names
 from meshkit_chaos.scenario.world import BUILT_IN, ScenarioTest, TestFile, World, WorldWindow

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from msgspec import Struct
 
 from meshkit_chaos import promql
 from meshkit_chaos.slo import Band
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class QueryFacts:
+class QueryFacts(Struct, frozen=True, kw_only=True):
     """``filters``: why a comparison removes the bad values, if one does. ``longest_window_ns``: 0 without a range window.
 
     ``counter``: the query is a plain selector of one metric, as an event indicator needs it.
@@ -28,8 +27,7 @@ class QueryFacts:
         return never or self.filters or promql.fills_missing(self.query)
 
 
-@dataclass(frozen=True, slots=True)
-class Unreadable:
+class Unreadable(Struct, frozen=True):
     """``reason`` is one sentence."""
 
     reason: str

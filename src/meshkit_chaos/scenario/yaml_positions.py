@@ -61,8 +61,7 @@ class Node(Struct, frozen=True, gc=False):
         return None
 
 
-@dataclass(frozen=True, slots=True)
-class Composed:
+class Composed(Struct, frozen=True):
     """``root`` is None when nothing usable was read; there is then at least one problem."""
 
     root: Node | None
