@@ -77,9 +77,7 @@ def tell(storm: Storm, processor: Counter[str]) -> None:
     print(f"last first message       {storm.last_s:.1f} s")
     print(f"processor for each       {1000 * processor.total() / count:.0f} ms   ({shares})")
     print(f"statements for each      {each['statements']:.1f}, {each['locked_statements']:.1f} of them under the lock")
-    print(
-        f"under the lock           {1000 * each['locked_s']:.0f} ms, {1000 * each['locked_processor_s']:.1f} ms of its processor"
-    )
+    print(f"under the lock           {1000 * each['locked_s']:.0f} ms, {1000 * each['locked_processor_s']:.1f} ms of processor")
 
 
 if __name__ == "__main__":

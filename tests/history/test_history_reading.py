@@ -13,7 +13,7 @@ from msgspec import structs
 
 from meshkit_chaos.dashboard.cache.background_gate import YieldingReader
 from meshkit_chaos.dashboard.cache.query_cache import CachedReader
-from meshkit_chaos.history import reading, writing
+from meshkit_chaos.history import asking, writing
 from meshkit_chaos.history.index import History
 from meshkit_chaos.history.memory import AsOf, MemoryHistory
 from meshkit_chaos.history.model import (
@@ -117,7 +117,7 @@ def empty(history: History) -> None:
 @pytest.mark.parametrize("few", [1000, 1])
 def test_answers_are_those_of_a_plain_filter(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, few: int) -> None:
     """For any history and question: the same results whole, newest first, whichever way the index is walked."""
-    monkeypatch.setattr(reading, "_FEW", few)
+    monkeypatch.setattr(asking, "_FEW", few)
     with opened(tmp_path / "history") as history:
 
         @settings(max_examples=examples(30), deadline=None)

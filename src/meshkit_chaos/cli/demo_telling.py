@@ -119,8 +119,8 @@ class DemoTeller:
 
         decide = by_results(self.routing)
 
-        def within(connection: Connection, invocation: PastInvocation, scenarios: tuple[PastScenario, ...]) -> None:
-            decide_within(connection, decide(invocation, scenarios), about=invocation.invocation, now=self.now)
+        def within(connection: Connection, invocation: PastInvocation, scenarios: tuple[PastScenario, ...], _: object) -> None:
+            decide_within(connection, decide(invocation, scenarios), about=invocation, now=self.now)
 
         self._history.add(results, within=within)
 

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Final, TypeVar
 
 import click
 
+from meshkit_chaos.cli.app import say
+from meshkit_chaos.cli.options import duration
 from meshkit_chaos.clock import SystemClock
 
 if TYPE_CHECKING:
@@ -44,9 +47,12 @@ def open_history(location: str = PLACE, *, artifacts: str | None = None, make: b
 
     Raises HistoryProblem (exit 2) where there is none or it cannot be used, UsageError (exit 4) for what is no location.
     """
+    from meshkit_chaos.history.outage import WAIT_VARIABLE, Retry  # noqa: PLC0415  # start-up time
     from meshkit_chaos.history.places import open_place  # noqa: PLC0415  # SQLAlchemy is for those who need it
 
-    return open_place(location, SystemClock(), artifacts=artifacts, make=make)
+    wait = os.environ.get(WAIT_VARIABLE)
+    retry = Retry(wait_s=duration(wait, option=WAIT_VARIABLE).seconds if wait else 0, say=say)
+    return open_place(location, SystemClock(), artifacts=artifacts, make=make, retry=retry)
 
 
 def derived_documents(results: Results) -> Mapping[str, bytes]:

@@ -29,6 +29,7 @@ if TYPE_CHECKING:
     from meshkit_chaos.deliver.settings import Routing
     from meshkit_chaos.history.index import History
     from meshkit_chaos.measure.access import SourceSecrets
+    from meshkit_chaos.slo import Duration
 
 UNDELIVERED: Final = 2
 ROUTES_OPTION = click.option(
@@ -152,9 +153,10 @@ def empty(history: History, ways: RoutesFile, *, wait: str, lease: str = "3m") -
 
     longest, patience = duration(wait, option="--wait"), Patience(lease=duration(lease, option="--lease"))
     outbox, teller = Outbox(history.database), AttemptTeller()
-    waiting = _due(outbox)
+    retry = history.database.retry
+    waiting, channels = retry(_due, outbox, longest)
     try:
-        with opened_channels(ways, outbox.open_channels()) as senders, _stoppable() as stop:
+        with opened_channels(ways, channels) as senders, _stoppable() as stop:
             flush(
                 outbox,
                 senders,
@@ -166,14 +168,16 @@ def empty(history: History, ways: RoutesFile, *, wait: str, lease: str = "3m") -
             )
     finally:
         keep_records(history, frozenset(waiting | teller.keys))
-    return outbox.entries(keys=sorted(waiting | teller.keys)) if waiting or teller.keys else ()
+    return retry(outbox.entries, keys=sorted(waiting | teller.keys)) if waiting or teller.keys else ()
 
 
-def _due(outbox: Outbox) -> set[str]:
+def _due(outbox: Outbox, within: Duration) -> tuple[set[str], frozenset[str]]:
+    """The rows that are due now, and the channels for which something will be: next week's digest opens none."""
     from meshkit_chaos.deliver.action import OPEN  # noqa: PLC0415  # start-up time
 
-    now = outbox.instant()
-    return {one.delivery.action.key for one in outbox.entries(states=OPEN) if one.undelivered(now)}
+    now, entries = outbox.instant(), outbox.entries(states=OPEN)
+    channels = frozenset(one.delivery.action.channel for one in entries if one.undelivered(now + within.ns))
+    return {one.delivery.action.key for one in entries if one.undelivered(now)}, channels
 
 
 def keep_records(history: History, keys: frozenset[str]) -> None:

@@ -60,7 +60,7 @@ def by_decisions(routing: Routing, files: tuple[Path, ...], overrides: Path | No
     def ending(history: HistoryReader, deliveries: Sequence[Delivery], now: int) -> tuple[Action, ...]:
         return decide_overrides(entries, history=history, deliveries=deliveries, routing=routing, now=now)
 
-    return (*(of(_decision(file)) for file in files), ending)
+    return (*(of(_decision(file)) for file in files), *([ending] if entries.entries else []))
 
 
 def _decision(file: Path) -> Decision:

@@ -91,7 +91,7 @@ def _taken(opened: History, one: str, ways: RoutesFile) -> Decided:
     if Path(one).is_dir():
         _, decided = tell_results(opened, Path(one), decide, documents=derived_documents)
         return decided
-    return tell_known(opened, one, decide)
+    return opened.database.retry(tell_known, opened, one, decide)
 
 
 def known_invocation(opened: History, name: str) -> str:
@@ -108,7 +108,7 @@ def known_invocation(opened: History, name: str) -> str:
 def _told(opened: History, decide: Decide) -> Decided:
     from meshkit_chaos.deliver.ingesting import tell  # noqa: PLC0415  # start-up time
 
-    return tell(opened, decide)
+    return opened.database.retry(tell, opened, decide)
 
 
 def _flushed(opened: History, ways: RoutesFile, decided: Decided, *, wait: str, lease: str = "3m", form: str) -> int:
@@ -119,7 +119,7 @@ def _flushed(opened: History, ways: RoutesFile, decided: Decided, *, wait: str, 
     outbox = Outbox(opened.database)
     entries = empty(opened, ways, wait=wait, lease=lease)
     entries += _refused_before(outbox, decided.about, {one.delivery.action.key for one in entries})
-    now = outbox.instant()
+    now = opened.database.retry(outbox.instant) if entries else 0
     if form == "json":
         click.echo(json_text([entry_data(one, now) for one in entries]))
     return ended(entries, now)
@@ -129,7 +129,7 @@ def _refused_before(outbox: Outbox, about: frozenset[str], shown: set[str]) -> t
     """What tells of these invocations and was given up earlier: a job that is run again is not green for it."""
     if not about:
         return ()
-    dead = outbox.entries(states=["dead"])
+    dead = outbox.database.retry(outbox.entries, states=["dead"])
     return tuple(
         one for one in dead if one.delivery.action.key not in shown and not about.isdisjoint(one.delivery.action.invocations)
     )

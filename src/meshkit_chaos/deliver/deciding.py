@@ -62,11 +62,17 @@ def night_of(at: int) -> str:
     return (datetime.fromtimestamp(at // 10**9, tz=UTC) + _HALF_DAY).date().isoformat()
 
 
+def night_thread(invocation: PastInvocation) -> str:
+    """The thread in which the night of an invocation is summed up."""
+    return f"night:{night_of(invocation.at)}:{digest(invocation.subject.get('branch', ''))}"
+
+
 def _night(
     invocation: PastInvocation, scenarios: Sequence[PastScenario], history: HistoryReader, routing: Routing
 ) -> NightResults | None:
-    """The night that an invocation belongs to, with all of its branch; None where it is no nightly."""
-    if not routing.nightly.items() <= invocation.subject.items():
+    """The night that an invocation belongs to, with all of its branch; None where it is no nightly, or nobody is told of it."""
+    wanted = any("summary" in route.occasions or not route.occasions for route in routing.routes)
+    if not wanted or not routing.nightly.items() <= invocation.subject.items():
         return None
     day = night_of(invocation.at)
     end = int(datetime.fromisoformat(day).replace(tzinfo=UTC, hour=12).timestamp()) * 10**9
@@ -110,7 +116,7 @@ def _summary(view: ChannelView, night: NightResults, before: dict[str, tuple[Pas
     if not why:
         return
     branch = newest.subject.get("branch", "")
-    thread = opened(f"night:{night.day}:{digest(branch)}", view.threads)
+    thread = opened(night_thread(newest), view.threads)
     came = [(one.invocation, one.verdict) for one in night.invocations]
     stands = digest(came, [(one.invocation, one.scenario, one.verdict, one.counts, one.environment) for one in night.results])
     yield Action(

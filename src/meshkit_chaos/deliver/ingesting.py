@@ -14,11 +14,12 @@ from pathlib import Path
 from sqlalchemy.engine import Connection
 
 from meshkit_chaos.deliver.action import Action, Delivery
-from meshkit_chaos.deliver.outbox import Now, deciding, deliveries, enqueue
+from meshkit_chaos.deliver.deciding import night_thread
+from meshkit_chaos.deliver.outbox import REMEMBERED, Now, deciding, deliveries, enqueue
 from meshkit_chaos.history.database import database_ns
-from meshkit_chaos.history.index import Added, Derived, Documents, History, no_documents, put_state
+from meshkit_chaos.history.index import Added, Derived, Documents, History, How, no_documents, put_state
 from meshkit_chaos.history.model import HistoryReader, PastInvocation, PastScenario
-from meshkit_chaos.history.reading import IndexReader, Underway, whole_invocation
+from meshkit_chaos.history.reading import RememberingReader, whole_invocation
 
 Decide = Callable[[HistoryReader, Sequence[Delivery], int], tuple[Action, ...]]
 """History, what was decided before, and now (wall-clock ns) → actions with reasons. The same again gives the same keys."""
@@ -42,15 +43,23 @@ class Decided:
         return Decided(new=self.new + other.new, known=self.known + other.known, about=self.about | other.about)
 
 
-def decide_within(connection: Connection, decide: Decide, *, about: str = "", now: Now = database_ns) -> Decided:
-    """Decide and write what was decided, in a transaction that the caller holds. ``about``: an invocation."""
+def decide_within(
+    connection: Connection, decide: Decide, *, about: PastInvocation | None = None, first: bool = False, now: Now = database_ns
+) -> Decided:
+    """Decide and write what was decided, in a transaction that the caller holds.
+
+    ``first``: the invocation is new to history, so no replaced message needs to be searched for it.
+    """
+    name, night = (about.invocation, night_thread(about)) if about else ("", "")
     deciding(connection)
-    actions = decide(IndexReader(Underway(connection)), deliveries(connection, about=about, now=now), now(connection))
+    instant = now(connection)
+    before = deliveries(connection, since=instant - REMEMBERED.ns, about="" if first else name, night=night)
+    actions = decide(RememberingReader(connection), before, instant)
     new = frozenset(enqueue(connection, actions))
     return Decided(
         new=tuple(one for one in actions if one.key in new),
         known=tuple(one for one in actions if one.key not in new),
-        about=frozenset({about} if about else ()),
+        about=frozenset({name} if name else ()),
     )
 
 
@@ -69,18 +78,18 @@ def tell_results(
     """
     found: list[Decided] = []
 
-    def within(connection: Connection, invocation: PastInvocation, scenarios: tuple[PastScenario, ...]) -> None:
-        found[:] = [decide_within(connection, decide(invocation, scenarios), about=invocation.invocation)]
+    def within(connection: Connection, invocation: PastInvocation, scenarios: tuple[PastScenario, ...], how: How) -> None:
+        found[:] = [decide_within(connection, decide(invocation, scenarios), about=invocation, first=how == "new")]
 
     added = history.add(out, documents=documents, within=within)
-    return added, found[0] if found else tell_known(history, added.invocation, decide)
+    return added, found[0] if found else history.database.retry(tell_known, history, added.invocation, decide)
 
 
 def tell_known(history: History, invocation: str, decide: DecideResults) -> Decided:
     """Decide the messages about results that are in the history."""
     with history.database.writing() as connection:
         known = whole_invocation(connection, invocation)
-        return decide_within(connection, decide(*known), about=invocation) if known else Decided()
+        return decide_within(connection, decide(*known), about=known[0]) if known else Decided()
 
 
 def rehearsed(
@@ -92,13 +101,13 @@ def rehearsed(
     with history.database.writing() as connection:
         for state in states:
             put_state(connection, state)
-            decided += decide_within(connection, decide(state.invocation, state.scenarios), about=state.invocation.invocation)
+            decided += decide_within(connection, decide(state.invocation, state.scenarios), about=state.invocation)
         for name in known:
             if (whole := whole_invocation(connection, name)) is not None:
-                decided += decide_within(connection, decide(*whole), about=name)
+                decided += decide_within(connection, decide(*whole), about=whole[0])
         for one in more:
             decided += decide_within(connection, one)
-        threads = _threads(deliveries(connection))
+        threads = _threads(deliveries(connection, since=database_ns(connection) - REMEMBERED.ns))
         connection.rollback()
     return decided, threads
 

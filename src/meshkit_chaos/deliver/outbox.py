@@ -7,8 +7,10 @@ cause make one action. A key is written once, for ever. Refuses, as HistoryProbl
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable
-from typing import Any, Final, Literal
+import threading
+from collections.abc import Callable, Collection, Iterable, Mapping
+from operator import itemgetter
+from typing import Any, Final, Literal, get_args
 
 import msgspec
 import sqlalchemy as sa
@@ -17,19 +19,25 @@ from sqlalchemy.engine import Connection
 
 from meshkit_chaos.deliver.action import DROPPED, OPEN, Action, Delivery, Receipt, State
 from meshkit_chaos.errors import HistoryProblem, UsageError
+from meshkit_chaos.history import sql, writing
 from meshkit_chaos.history import tables as t
-from meshkit_chaos.history import writing
+from meshkit_chaos.history.asking import batches
 from meshkit_chaos.history.database import Database, database_ns
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.slo.codec import decode, encode
 
 Now = Callable[[Connection], int]
-Row = sa.RowMapping
+Row = Mapping[Any, Any]
 HELD: Final = 2**62
 """``not_before`` of a row that only a person moves on."""
 How = Literal["sent", "again", "drop"]
 REMEMBERED: Final = Duration(400 * 24 * 3600 * 10**9)
 """Threads without a message in this time are ignored when something is decided."""
+_STANDING: Final = tuple(state for state in get_args(State) if state != "superseded")
+_ORDER: Final = itemgetter("position", "key")
+_SUPERSEDE: Final = """
+    UPDATE outbox SET state = 'superseded', settled_at = :at, error = :said, revision = revision + 1
+    WHERE key IN :keys AND state = 'pending'"""
 
 
 class OutboxRow(Struct, frozen=True, kw_only=True):
@@ -60,34 +68,40 @@ def deciding(connection: Connection) -> None:
     writing.hold_outbox(connection)
 
 
-def deliveries(
-    connection: Connection, *, about: str = "", since: int | None = None, now: Now = database_ns
-) -> tuple[Delivery, ...]:
+def deliveries(connection: Connection, *, since: int, about: str = "", night: str | None = None) -> tuple[Delivery, ...]:
     """What was decided in every thread that was not silent since (wall-clock ns), in the order of deciding.
 
-    What is superseded is left out, unless it tells ``about`` this invocation: in a storm there may be thousands.
+    Each pipeline adds rows, so most are left out: what is superseded, unless it tells ``about`` this invocation; and, where a
+    ``night`` is named by its thread, the summaries of all others.
     """
-    begin = now(connection) - REMEMBERED.ns if since is None else since
-    threads = sa.select(t.outbox.c.thread).where(t.outbox.c.at >= begin)
-    query = sa.select(t.outbox).where(t.outbox.c.thread.in_(threads)).order_by(t.outbox.c.position, t.outbox.c.key)
-    stands = t.outbox.c.state != "superseded"
-    query = query.where(sa.or_(stands, t.outbox.c.action.contains(f'"{about}"', autoescape=True)) if about else stands)
-    return tuple(delivery_in(row) for row in connection.execute(query).mappings())
+    query = "SELECT * FROM outbox WHERE state IN :standing"
+    query += "" if night is None else " AND (occasion <> 'summary' OR thread = :night)"
+    rows = sql.rows(connection, query, standing=_STANDING, night=night)
+    if about:
+        query = "SELECT * FROM outbox WHERE state = 'superseded' AND action LIKE :about"
+        rows += sql.rows(connection, query, about=f'%"{about}"%')
+    alive = {row["thread"] for row in rows if row["at"] >= since}
+    return tuple(delivery_in(row) for row in sorted(rows, key=_ORDER) if row["thread"] in alive)
 
 
 def enqueue(connection: Connection, actions: Iterable[Action]) -> tuple[str, ...]:
     """Write actions; the keys of those that were not there. What they replace is superseded, unless somebody sends it
     already.
     """
-    position = connection.execute(sa.select(sa.func.coalesce(sa.func.max(t.outbox.c.position), 0))).scalar_one()
-    new: list[str] = []
+    new: dict[str, Action] = {}
     for action in actions:
-        if connection.execute(sa.select(t.outbox.c.key).where(t.outbox.c.key == action.key)).first() is not None:
-            continue
-        position += 1
-        connection.execute(sa.insert(t.outbox).values(_row(action, position)))
-        _supersede(connection, action)
-        new.append(action.key)
+        new.setdefault(action.key, action)
+    for keys in batches(list(new)):
+        for key in sql.execute(connection, "SELECT key FROM outbox WHERE key IN :keys", keys=keys).scalars():
+            del new[key]
+    if not new:
+        return ()
+    # what is superseded has a later row behind it, so the index of states finds the last one
+    last = sql.execute(connection, "SELECT max(position) FROM outbox WHERE state IN :standing", standing=_STANDING).scalar()
+    sql.insert(connection, t.outbox, [_row(one, position) for position, one in enumerate(new.values(), (last or 0) + 1)])
+    for action in new.values():
+        if action.replaces:
+            sql.execute(connection, _SUPERSEDE, keys=action.replaces, at=action.at, said=f"said by {action.key}")
     return tuple(new)
 
 
@@ -111,13 +125,6 @@ def _row(action: Action, position: int) -> dict[str, Any]:
         "claimed_until": 0,
         "revision": 0,
     }
-
-
-def _supersede(connection: Connection, action: Action) -> None:
-    if action.replaces:
-        gone = sa.update(t.outbox).where(t.outbox.c.key.in_(action.replaces), t.outbox.c.state == "pending")
-        said = f"said by {action.key}"
-        connection.execute(gone.values(state="superseded", settled_at=action.at, error=said, revision=t.outbox.c.revision + 1))
 
 
 def delivery_in(row: Row) -> Delivery:
@@ -145,6 +152,7 @@ class Outbox:
     def __init__(self, database: Database, *, now: Now = database_ns) -> None:
         self.database: Final = database
         self.now: Final = now
+        self.turn: Final = threading.Lock()  # couriers take turns, so that a pipeline needs one connection
 
     def newest(self, count: int) -> tuple[Delivery, ...]:
         """What was decided last, newest first, and behind it what is not settled, however old: else nobody would see it.
@@ -161,17 +169,11 @@ class Outbox:
 
     def entries(self, *, states: Collection[State] = (), keys: Collection[str] = ()) -> tuple[OutboxRow, ...]:
         """Rows, in the order of deciding; of these states and keys, where any are given."""
-        query = sa.select(t.outbox).order_by(t.outbox.c.position, t.outbox.c.key)
-        query = query.where(t.outbox.c.state.in_(states)) if states else query
-        query = query.where(t.outbox.c.key.in_(keys)) if keys else query
+        query = "SELECT * FROM outbox WHERE state IN :states"
+        query += " AND key IN :keys" if keys else ""
         with self.database.reading() as connection:
-            return tuple(_entry(row) for row in connection.execute(query).mappings())
-
-    def open_channels(self) -> frozenset[str]:
-        """Channels for which something waits."""
-        query = sa.select(t.outbox.c.channel).where(t.outbox.c.state.in_(OPEN)).distinct()
-        with self.database.reading() as connection:
-            return frozenset(connection.execute(query).scalars())
+            rows = sql.rows(connection, query, states=states or get_args(State), keys=keys)
+        return tuple(map(_entry, sorted(rows, key=_ORDER)))
 
     def instant(self) -> int:
         """Now, by the clock that counts."""

@@ -67,6 +67,7 @@ class Courier:
 
     def __init__(self, channel: str, sender: Sender, outbox: Outbox, *, going: Going, watching: Watching) -> None:
         self._sender = sender
+        self._outbox = outbox
         self._watching = watching
         self._worker = going.worker or worker_name()
         ways = SenderTraits(channel=channel, rates=sender.rates, when_unsure=sender.when_unsure, lag=sender.lag)
@@ -76,10 +77,14 @@ class Courier:
 
     def step(self) -> Wait | Delivery | None:
         """One row a step further; when to ask again; or None where nothing is left to do. Raises HistoryProblem."""
-        claim = self._claims.claim(f"{self._worker}/{secrets.token_hex(4)}")
+        retry = self._outbox.database.retry
+        with self._outbox.turn:
+            claim = retry(self._claims.claim, f"{self._worker}/{secrets.token_hex(4)}")
         if not isinstance(claim, Claim):
             return claim
-        delivery = self._claims.settle(claim, self._attempt(claim))
+        outcome = self._attempt(claim)
+        with self._outbox.turn:
+            delivery = retry(self._claims.settle, claim, outcome)
         self._watching.tried(delivery)
         return delivery
 

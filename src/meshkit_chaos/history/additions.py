@@ -12,6 +12,7 @@ from typing import Final
 import sqlalchemy as sa
 from sqlalchemy.engine import Connection
 
+from meshkit_chaos.history import sql
 from meshkit_chaos.history import tables as t
 
 ADDED: Final = (t.former_names, t.strikes, t.pruned_failures)
@@ -39,17 +40,17 @@ def _usable(connection: Connection, rights: tuple[str, ...]) -> frozenset[str]:
         found = _found(connection, rights)
         if len(found) < len(_NAMES):
             return found
-        held[rights] = found
+        held[rights] = held["SELECT",] = found  # who may write may read
     return held[rights]
 
 
 def _found(connection: Connection, rights: tuple[str, ...]) -> frozenset[str]:
     if connection.dialect.name == "sqlite":
-        query = sa.text("SELECT name FROM sqlite_master WHERE type = 'table'")
-        return frozenset(connection.execute(query).scalars()) & frozenset(_NAMES)
+        query = "SELECT name FROM sqlite_master WHERE type = 'table'"
+        return frozenset(sql.execute(connection, query).scalars()) & frozenset(_NAMES)
     allowed = " AND ".join(f"has_table_privilege(to_regclass(name), '{right}')" for right in rights)
-    query = sa.text(f"SELECT name FROM unnest(CAST(:names AS text[])) AS name WHERE {allowed}")  # noqa: S608  # our own words
-    return frozenset(connection.execute(query, {"names": list(_NAMES)}).scalars())
+    query = f"SELECT name FROM unnest(CAST(:names AS text[])) AS name WHERE {allowed}"  # noqa: S608  # our own words
+    return frozenset(sql.execute(connection, query, names=list(_NAMES)).scalars())
 
 
 def missing(connection: Connection) -> bool:
@@ -58,8 +59,8 @@ def missing(connection: Connection) -> bool:
         return len(_found(connection, ())) < len(_NAMES)
     lacking = "SELECT 1 FROM unnest(CAST(:names AS text[])) AS name WHERE to_regclass(name) IS NULL"
     allowed = "has_schema_privilege(current_schema(), 'CREATE') AND NOT pg_is_in_recovery()"
-    query = sa.text(f"SELECT EXISTS ({lacking}) AND {allowed}")
-    return bool(connection.execute(query, {"names": list(_NAMES)}).scalar())
+    query = f"SELECT EXISTS ({lacking}) AND {allowed}"
+    return bool(sql.execute(connection, query, names=list(_NAMES)).scalar())
 
 
 def make(connection: Connection) -> None:

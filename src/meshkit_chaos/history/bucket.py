@@ -8,28 +8,34 @@ as HistoryProblem, an address that is none, and whatever the server refuses.
 from __future__ import annotations
 
 import contextlib
+import re
 from collections.abc import Iterator, Mapping
 from datetime import timedelta
 from typing import TYPE_CHECKING, Final
 
 from meshkit_chaos.errors import HistoryProblem, UsageError
 from meshkit_chaos.history.file_store import is_name, refuse_large
+from meshkit_chaos.history.outage import NO_RETRY, HistoryAway, Retry
 
 if TYPE_CHECKING:
     from obstore.store import RetryConfig, S3Store
 
 SCHEME: Final = "s3://"
 _RETRIES: Final[RetryConfig] = {"max_retries": 5, "retry_timeout": timedelta(seconds=60)}
+_AWAY: Final = re.compile(r"HTTP error|status code: (?:5\d\d|408|429)")
+"""How obstore tells of no answer, and of one that asks to come back later."""
 
 
 class BucketStore:
     """``s3://bucket/prefix``. The prefix may be empty."""
 
-    def __init__(self, url: str) -> None:
+    def __init__(self, url: str, *, retry: Retry = NO_RETRY) -> None:
         bucket, _, prefix = url.removeprefix(SCHEME).partition("/")
         if not bucket:
             raise UsageError(f"{url} names no bucket", hint="such as s3://my-bucket/chaos")
         self._url = url.rstrip("/")
+        self._retry = retry
+        self._added: set[str] = set()
         self._store = _open(bucket, prefix.strip("/"))
 
     @property
@@ -51,17 +57,28 @@ class BucketStore:
             return bytes(answer.bytes())
 
     def add(self, files: Mapping[str, bytes]) -> int:
-        return sum(self._add(name, data) for name, data in sorted(files.items()))
+        return sum(self._retry(self._add, name, data) for name, data in sorted(files.items()))
 
     def _add(self, name: str, data: bytes) -> bool:
         import obstore  # noqa: PLC0415  # an extra, needed only here
         from obstore.exceptions import AlreadyExistsError  # noqa: PLC0415  # as above
 
+        if name in self._added and self._is_there(name):  # making sure of a file does not upload it again
+            return False
         with self._told(f"written ({name})"):
             try:
                 obstore.put(self._store, name, data, mode="create", use_multipart=False)
             except AlreadyExistsError:
                 return False
+        self._added.add(name)
+        return True
+
+    def _is_there(self, name: str) -> bool:
+        try:
+            with self._told("asked"):
+                self._store.head(name)
+        except HistoryProblem:
+            return False
         return True
 
     def remove(self, name: str) -> None:
@@ -78,7 +95,8 @@ class BucketStore:
             yield
         except (BaseError, FileNotFoundError, PermissionError) as error:
             cause = " ".join(str(error).split())[:300]
-            raise HistoryProblem(
+            problem = HistoryAway if _AWAY.search(str(error)) else HistoryProblem
+            raise problem(
                 f"{self._url} cannot be {done}: {cause}",
                 hint="check AWS_ENDPOINT, AWS_REGION, AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, and that the bucket is there",
             ) from error

@@ -16,11 +16,12 @@ from typing import Any, Final
 import sqlalchemy as sa
 from sqlalchemy import event
 from sqlalchemy.engine import URL, Connection, Engine
-from sqlalchemy.exc import DBAPIError, SQLAlchemyError
+from sqlalchemy.exc import DBAPIError, OperationalError, SQLAlchemyError
 
 from meshkit_chaos.errors import HistoryProblem
 from meshkit_chaos.history import additions
 from meshkit_chaos.history.noting import note_changes
+from meshkit_chaos.history.outage import NO_RETRY, HistoryAway, Retry
 from meshkit_chaos.history.tables import HEAD, metadata
 
 _WAIT_MS: Final = 60_000
@@ -34,6 +35,15 @@ _NOW: Final = {
     "postgresql": "SELECT CAST(extract(epoch FROM clock_timestamp()) * 1000 AS BIGINT) * 1000000",
 }
 
+_HAS_VERSION: Final = {
+    "sqlite": "SELECT 1 FROM sqlite_master WHERE name = 'alembic_version'",
+    "postgresql": "SELECT 1 FROM pg_class WHERE relname = 'alembic_version' AND pg_table_is_visible(oid)",
+}
+_AWAY: Final = ("08", "25P03", "53300", "57P01", "57P02", "57P03")
+"""PostgreSQL's codes for a connection that broke or was ended, too many connections, and a server that stops or starts."""
+_NOT_LET_IN: Final = ("authentication", "password", "pg_hba", "does not exist", "permission denied", "certificate")
+"""A connection that fails has no code; these words tell that waiting does not help."""
+
 _STATE: Final = {
     "sqlite": "PRAGMA data_version",
     "postgresql": "SELECT concat(pg_current_snapshot(), CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() END)",
@@ -42,10 +52,14 @@ _STATE: Final = {
 
 
 class Database:
-    """An open database of the newest schema. ``name`` is how people are told of it, without a password."""
+    """An open database of the newest schema. ``name`` is how people are told of it, without a password.
 
-    def __init__(self, engine: Engine, *, name: str) -> None:
+    ``retry``: how those wait for it whose transactions can be repeated.
+    """
+
+    def __init__(self, engine: Engine, *, name: str, retry: Retry = NO_RETRY) -> None:
         self._engine = engine
+        self.retry = retry
         self.name = name
         self._only_read = False
         self._asking = threading.Lock()
@@ -146,7 +160,7 @@ class Database:
 
 def database_ns(connection: Connection) -> int:
     """Wall-clock ns as the database counts them: the same for every machine that asks it."""
-    return int(connection.execute(sa.text(_NOW[connection.dialect.name])).scalar_one())
+    return int(connection.exec_driver_sql(_NOW[connection.dialect.name]).scalar_one())
 
 
 def open_sqlite(path: Path) -> Database:
@@ -157,7 +171,7 @@ def open_sqlite(path: Path) -> Database:
     return _opened(engine, name=str(path))
 
 
-def open_postgres(url: str) -> Database:
+def open_postgres(url: str, *, retry: Retry = NO_RETRY) -> Database:
     """Open ``postgresql://…``. Raises HistoryProblem, also where the driver is not installed."""
     try:
         import psycopg  # noqa: F401, PLC0415  # only to say clearly that it is missing
@@ -170,14 +184,14 @@ def open_postgres(url: str) -> Database:
         where = sa.make_url(url).set(drivername="postgresql+psycopg")
     except (SQLAlchemyError, ValueError) as error:
         raise HistoryProblem("the URL of the history cannot be read", hint="such as postgresql://host/database") from error
-    engine = sa.create_engine(where, isolation_level="READ COMMITTED", pool_pre_ping=True)
-    return _opened(engine, name=where.render_as_string(hide_password=True).replace("+psycopg", "", 1))
+    engine = sa.create_engine(where, isolation_level="READ COMMITTED", pool_pre_ping=True, use_native_hstore=False)
+    return _opened(engine, name=where.render_as_string(hide_password=True).replace("+psycopg", "", 1), retry=retry)
 
 
-def _opened(engine: Engine, *, name: str) -> Database:
-    database = Database(engine, name=name)
+def _opened(engine: Engine, *, name: str, retry: Retry = NO_RETRY) -> Database:
+    database = Database(engine, name=name, retry=retry)
     try:
-        _migrate(database)
+        retry(_migrate, database)
     except HistoryProblem:
         database.close()
         raise
@@ -227,9 +241,9 @@ def _migrating(database: Database) -> Iterator[Connection]:
 
 
 def _version(connection: Connection) -> str | None:
-    if not sa.inspect(connection).has_table("alembic_version"):
+    if not connection.exec_driver_sql(_HAS_VERSION[connection.dialect.name]).scalar():
         return None
-    return connection.execute(sa.text("SELECT version_num FROM alembic_version")).scalar()
+    return connection.exec_driver_sql("SELECT version_num FROM alembic_version").scalar()
 
 
 def _upgrade(connection: Connection, found: str | None, *, name: str) -> None:
@@ -264,8 +278,18 @@ def _make(connection: Connection) -> None:
     connection.execute(sa.text("INSERT INTO alembic_version VALUES (:head)"), {"head": HEAD})
 
 
+def _is_away(error: SQLAlchemyError) -> bool:
+    cause = getattr(error, "orig", None)
+    code: str | None = getattr(cause, "sqlstate", "")
+    if code is None:
+        return isinstance(error, OperationalError) and not any(words in str(cause) for words in _NOT_LET_IN)
+    return code.startswith(_AWAY)
+
+
 def _problem(name: str, error: SQLAlchemyError) -> HistoryProblem:
     cause = str(getattr(error, "orig", None) or error).strip().splitlines()[0]
+    if _is_away(error):
+        return HistoryAway(f"the history in {name} cannot be used: {cause}", hint="check its address, and that its server runs")
     if "locked" in cause or "busy" in cause:
         hint = f"another process has held it for {_WAIT_MS // 1000} s; try again when it is done"
     elif "not a database" in cause or "malformed" in cause:

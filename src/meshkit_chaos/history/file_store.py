@@ -127,7 +127,8 @@ class FolderStore:
         if not is_name(name):
             raise HistoryProblem(f"{name[:200]!r} is no name of a file in a history")
         path = self._folder / name
-        if not path.parent.resolve().is_relative_to(self._folder.resolve()):
+        between = path.parents[: name.count("/")]
+        if any(map(os.path.islink, between)) and not path.parent.resolve().is_relative_to(self._folder.resolve()):
             raise HistoryProblem(f"{path.parent} leads out of {self._folder}", hint="a link stands there: remove it")
         return path
 

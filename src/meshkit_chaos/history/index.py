@@ -35,7 +35,7 @@ from meshkit_chaos.slo.codec import builtins
 
 How = Literal["new", "grew", "known", "older", "pruned"]
 Documents = Callable[[Results], Mapping[str, bytes]]
-Within = Callable[[Connection, PastInvocation, tuple[PastScenario, ...]], None]
+Within = Callable[[Connection, PastInvocation, tuple[PastScenario, ...], How], None]
 """What else is written in the transaction that takes an invocation in: both are there afterwards, or neither."""
 
 
@@ -45,9 +45,8 @@ def no_documents(results: Results) -> Mapping[str, bytes]:
     return {}
 
 
-def nothing_else(connection: Connection, invocation: PastInvocation, scenarios: tuple[PastScenario, ...]) -> None:
+def nothing_else(*_: object) -> None:
     """Write the results only."""
-    del connection, invocation, scenarios
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -98,7 +97,7 @@ class History(IndexReader):
         evidence = collect(out)
         if LOG not in evidence:
             raise JournalDamaged(f"{out} holds no {LOG}", hint="name the folder that was given as --out")
-        added = self._take(derive(evidence, documents), by_hand=True, within=within)
+        added = self.database.retry(self._take, derive(evidence, documents), by_hand=True, within=within)
         logs = collect_logs(out, evidence)
         if logs.files and added.how != "older":
             self.store.add(dict([pack_logs(added.bundle, logs)]))
@@ -111,7 +110,7 @@ class History(IndexReader):
 
     def add_bundle(self, name: str, data: bytes, *, documents: Documents = no_documents) -> Added:
         """Take in a bundle that came from elsewhere: who took it in first told people of it."""
-        return self._take(read_bundle(name, data, documents), by_hand=False, within=nothing_else)
+        return self.database.retry(self._take, read_bundle(name, data, documents), by_hand=False, within=nothing_else)
 
     def _take(self, state: Derived, *, by_hand: bool, within: Within) -> Added:
         with self.database.reading() as connection:
@@ -129,7 +128,7 @@ class History(IndexReader):
                 writing.unprune(connection, state.invocation.invocation)
             if how in ("new", "grew"):
                 put_state(connection, state)
-                within(connection, state.invocation, state.scenarios)
+                within(connection, state.invocation, state.scenarios, how)
         if how in ("new", "grew"):
             self.store.add(files)  # a prune may have swept them before the index named them; from now on none does
         return Added(invocation=state.invocation.invocation, how=how, bundle=state.bundle)
@@ -182,7 +181,7 @@ class History(IndexReader):
 
     def write_deliveries(self, keys: Collection[str] | None = None) -> frozenset[str]:
         """Put what the index knows of deliveries (of these keys, or of all) on the shelf; the names of the files."""
-        files = dict(delivery_file(one) for one in self.deliveries() if keys is None or one.key in keys)
+        files = dict(map(delivery_file, self.deliveries() if keys is None else self.database.retry(self.deliveries_of, keys)))
         there = self.store.names() if files and keys is None else frozenset()
         self.store.add({name: data for name, data in files.items() if name not in there})
         return frozenset(files)

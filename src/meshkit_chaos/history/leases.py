@@ -1,13 +1,14 @@
 """Leases on shared environments, in the database: one holder at a time, for a bounded time, by the database's clock.
 
 Every lease that is given has a higher fencing token than all before it, also after a release, so whoever guards a resource
-can tell a holder that was thought dead from the one that came after it. Nothing here waits or retries; whoever is refused
+can tell a holder that was thought dead from the one that came after it. Nothing here waits for a holder; whoever is refused
 is told who holds it and for how long.
 """
 
 from __future__ import annotations
 
-from typing import Final
+from collections.abc import Callable
+from typing import Concatenate, Final
 
 import sqlalchemy as sa
 from msgspec import Struct
@@ -15,6 +16,7 @@ from msgspec import Struct
 from meshkit_chaos.history import tables as t
 from meshkit_chaos.history import writing
 from meshkit_chaos.history.database import Database, database_ns
+from meshkit_chaos.history.outage import Given, Value
 from meshkit_chaos.slo import Duration
 
 DIRTY: Final = "dirty: "
@@ -33,12 +35,23 @@ class Lease(Struct, frozen=True, kw_only=True):
     left: int
 
 
+def _retried(method: Callable[Concatenate[Leases, Given], Value]) -> Callable[Concatenate[Leases, Given], Value]:
+    """Wait for a database that is away: a lease that is not given back closes its environment for everybody."""
+
+    def retried(leases: Leases, /, *args: Given.args, **kwargs: Given.kwargs) -> Value:
+        return leases.retry(method, leases, *args, **kwargs)
+
+    return retried
+
+
 class Leases:
     """The leases of one database."""
 
     def __init__(self, database: Database) -> None:
         self._database = database
+        self.retry = database.retry
 
+    @_retried
     def take(self, name: str, *, holder: str, lasting: Duration, recovers: bool = False) -> Lease | None:
         """Take it if nobody holds it; None if somebody does (see ``look``). ``recovers``: a dirty one may be had, too."""
         with self._database.writing() as connection:
@@ -66,6 +79,7 @@ class Leases:
             connection.execute(sa.update(t.leases).where(t.leases.c.name == name).values(until=now + lasting.ns))
             return Lease(name=name, holder=row.holder, token=token, left=lasting.ns)
 
+    @_retried
     def release(self, name: str, *, token: int) -> bool:
         """Give it back; whether it was still held. The token stays used."""
         with self._database.writing() as connection:
@@ -75,6 +89,7 @@ class Leases:
             connection.execute(sa.update(t.leases).where(t.leases.c.name == name).values(holder="", until=0))
             return True
 
+    @_retried
     def mark(self, name: str, *, token: int, why: str) -> bool:
         """Instead of giving it back, say that its environment is broken; whether it was still held."""
         with self._database.writing() as connection:
@@ -86,6 +101,7 @@ class Leases:
             connection.execute(sa.update(t.leases).where(t.leases.c.name == name).values(**dirty))
             return True
 
+    @_retried
     def never_given_back(self, name: str) -> str:
         """The run that had it last, where it ended by itself and nobody gave it back; empty otherwise."""
         with self._database.reading() as connection:
@@ -100,6 +116,7 @@ class Leases:
         held = self.look(name)
         return held.holder.removeprefix(DIRTY) if held is not None and held.holder.startswith(DIRTY) else ""
 
+    @_retried
     def held(self) -> tuple[Lease, ...]:
         """Every lease that is held now."""
         with self._database.reading() as connection:

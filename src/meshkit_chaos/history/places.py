@@ -22,6 +22,7 @@ from meshkit_chaos.history.bucket import BucketStore
 from meshkit_chaos.history.database import Database, open_postgres, open_sqlite
 from meshkit_chaos.history.file_store import FileStore, FolderStore, Store
 from meshkit_chaos.history.index import History
+from meshkit_chaos.history.outage import NO_RETRY, Retry
 
 INDEX: Final = "index.sqlite"
 ARTIFACTS: Final = "artifacts"
@@ -31,11 +32,13 @@ _SCHEME_LIKE: Final = re.compile(r"[a-z][a-z0-9+-]+:")
 """What looks like a kind of place: a misspelt one must not become a folder that nobody will look into."""
 
 
-def open_place(location: str, clock: Clock, *, artifacts: str | None = None, make: bool = False) -> History:
+def open_place(
+    location: str, clock: Clock, *, artifacts: str | None = None, make: bool = False, retry: Retry = NO_RETRY
+) -> History:
     """Open a history; ``make``: begin one where there is none. Raises UsageError, HistoryProblem."""
     if location.startswith(_POSTGRES):
-        store: Store = _store(artifacts) if artifacts else NoStore()
-        return History(open_postgres(location.replace("postgres://", "postgresql://", 1)), store, clock)
+        store: Store = _store(artifacts, retry) if artifacts else NoStore()
+        return History(open_postgres(location.replace("postgres://", "postgresql://", 1), retry=retry), store, clock)
     if location.startswith(_SQLITE):
         index = Path(location.removeprefix(_SQLITE))
     elif "://" in location or location.startswith(branch.SCHEME):
@@ -44,7 +47,7 @@ def open_place(location: str, clock: Clock, *, artifacts: str | None = None, mak
         )
     else:
         index = Path(location) / INDEX
-    store = _store(artifacts) if artifacts else FolderStore(index.parent / ARTIFACTS)
+    store = _store(artifacts, retry) if artifacts else FolderStore(index.parent / ARTIFACTS)
     return History(_sqlite(index, make=make), store, clock)
 
 
@@ -61,9 +64,9 @@ def _sqlite(index: Path, *, make: bool) -> Database:
     return open_sqlite(index)
 
 
-def _store(location: str) -> Store:
+def _store(location: str, retry: Retry) -> Store:
     if location.startswith(bucket.SCHEME):
-        return BucketStore(location)
+        return BucketStore(location, retry=retry)
     if "://" in location or location.startswith(branch.SCHEME):
         raise UsageError(f"--artifacts {location} is neither a folder nor s3://bucket/prefix")
     return FolderStore(Path(location))

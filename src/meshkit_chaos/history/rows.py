@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from functools import lru_cache
 from typing import Any, Final
 
@@ -13,7 +13,7 @@ from meshkit_chaos.history.model import PastInvocation, PastObjective, PastRun, 
 from meshkit_chaos.journal.binaries import BinaryFacts
 from meshkit_chaos.slo.codec import encode
 
-Row = Mapping[str, Any]
+Row = dict[str, Any]
 
 _JSON: Final = {
     "subject": dict[str, str],
@@ -25,9 +25,11 @@ _JSON: Final = {
     "executables": tuple[BinaryFacts, ...],
     "faults": tuple[str, ...],
 }
-_DECODERS: Final[dict[str, Callable[[str], Any]]] = {
+_DECODERS: Final[dict[str, Callable[[Any], Any]]] = {
     **{name: msgspec.json.Decoder(kind).decode for name, kind in _JSON.items()},
     "announced": lru_cache(maxsize=64)(msgspec.json.Decoder(_JSON["announced"]).decode),
+    "flaky": bool,
+    "informational": bool,
 }
 """One invocation after the other announces the same scenarios, hundreds of them: such a tuple is read once."""
 
@@ -63,14 +65,16 @@ def invocation_of(row: Row) -> PastInvocation:
 
 def run_of(row: Row, objectives: Iterable[Row]) -> PastRun:
     told = tuple(PastObjective(**_values(one, PastObjective)) for one in objectives)
-    return PastRun(**{**_values(row, PastRun), "objectives": told})
+    return PastRun(**_values(row, PastRun), objectives=told)
 
 
 def scenario_of(row: Row, runs: Sequence[PastRun]) -> PastScenario:
     """The row needs the subject of its invocation beside its own columns."""
-    return PastScenario(**{**_values(row, PastScenario), "runs": tuple(runs)})
+    return PastScenario(**_values(row, PastScenario), runs=tuple(runs))
 
 
 def _values(row: Row, wanted: type[msgspec.Struct]) -> dict[str, Any]:
-    names = [name for name in wanted.__struct_fields__ if name in row]
-    return {name: _DECODERS[name](row[name]) if name in _JSON else row[name] for name in names}
+    values = {name: row[name] for name in wanted.__struct_fields__ if name in row}
+    for name in _DECODERS.keys() & values.keys():
+        values[name] = _DECODERS[name](values[name])
+    return values

@@ -6,15 +6,16 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
-from typing import Any, Final
+from typing import Final
 
 import sqlalchemy as sa
 from msgspec import structs
 from sqlalchemy.engine import Connection
 
 from meshkit_chaos.errors import HistoryProblem
-from meshkit_chaos.history import additions
+from meshkit_chaos.history import additions, sql
 from meshkit_chaos.history import tables as t
+from meshkit_chaos.history.asking import batches
 from meshkit_chaos.history.deliveries import DeliveryRecord, delivery_of
 from meshkit_chaos.history.marking import Mark
 from meshkit_chaos.history.model import PastInvocation, PastScenario
@@ -25,13 +26,17 @@ from meshkit_chaos.slo.codec import encode
 def lock(connection: Connection, what: str) -> None:
     """Let nobody else write the same thing until the transaction ends."""
     if connection.dialect.name == "postgresql":
-        connection.execute(sa.select(sa.func.pg_advisory_xact_lock(sa.func.hashtextextended(what, 0))))
+        sql.execute(connection, "SELECT pg_advisory_xact_lock(hashtextextended(:what, 0))", what=what)
+
+
+def _share(connection: Connection, what: str) -> None:
+    if connection.dialect.name == "postgresql":
+        sql.execute(connection, "SELECT pg_advisory_xact_lock_shared(hashtextextended(:what, 0))", what=what)
 
 
 def share_files(connection: Connection) -> None:
     """Let nobody take files away until the transaction ends: what it names is then seen by whoever does."""
-    if connection.dialect.name == "postgresql":
-        connection.execute(sa.select(sa.func.pg_advisory_xact_lock_shared(sa.func.hashtextextended(_FILES, 0))))
+    _share(connection, _FILES)
 
 
 def hold_outbox(connection: Connection) -> None:
@@ -49,8 +54,7 @@ def share_marks(connection: Connection) -> None:
 
     What is said of a run that is being written anew would change the row that goes, and be lost.
     """
-    if connection.dialect.name == "postgresql":
-        connection.execute(sa.select(sa.func.pg_advisory_xact_lock_shared(sa.func.hashtextextended(_MARKS, 0))))
+    _share(connection, _MARKS)
 
 
 def own_marks(connection: Connection) -> None:
@@ -64,77 +68,68 @@ _MARKS: Final = "marks of runs"
 
 def bundle_of(connection: Connection, invocation: str) -> str | None:
     """The name of the bundle that the index was made from; None where the invocation is not known."""
-    return connection.execute(sa.select(t.invocations.c.bundle).where(t.invocations.c.invocation == invocation)).scalar()
+    return sql.execute(connection, "SELECT bundle FROM invocations WHERE invocation = :name", name=invocation).scalar()
 
 
 def was_pruned(connection: Connection, invocation: str) -> bool:
-    return connection.execute(sa.select(t.pruned.c.at).where(t.pruned.c.invocation == invocation)).scalar() is not None
+    return sql.execute(connection, "SELECT at FROM pruned WHERE invocation = :name", name=invocation).scalar() is not None
 
 
 def put(connection: Connection, invocation: PastInvocation, scenarios: Sequence[PastScenario], *, bundle: str) -> None:
     """Write an invocation, in place of what was known of it. Raises HistoryProblem where a run belongs to another one."""
-    drop(connection, invocation.invocation)
-    _refuse_foreign(connection, [run.run for one in scenarios for run in one.runs])
-    connection.execute(sa.insert(t.invocations), [invocation_row(invocation, bundle=bundle)])
-    pairs = [{"invocation": invocation.invocation, "key": key, "value": value} for key, value in invocation.subject.items()]
-    _insert(connection, t.subjects, pairs)
-    for position, scenario in enumerate(scenarios):
-        inserted = connection.execute(sa.insert(t.results).values(result_row(scenario, position=position)))
-        result = _key(inserted)
-        _insert(connection, t.runs, [run_row(run, result=result) for run in scenario.runs])
-        _insert(connection, t.objectives, [row for run in scenario.runs for row in objective_rows(run)])
-    _put_added(connection, invocation.invocation, scenarios)
-    apply_marks(connection, [run.run for one in scenarios for run in one.runs])
+    name, runs = invocation.invocation, [run for one in scenarios for run in one.runs]
+    drop(connection, name)
+    _refuse_foreign(connection, [run.run for run in runs])
+    sql.insert(connection, t.invocations, [invocation_row(invocation, bundle=bundle)])
+    pairs = [{"invocation": name, "key": key, "value": value} for key, value in invocation.subject.items()]
+    sql.insert(connection, t.subjects, pairs)
+    sql.insert(connection, t.results, [result_row(one, position=position) for position, one in enumerate(scenarios)])
+    numbered = sql.rows(connection, "SELECT scenario, result FROM results WHERE invocation = :name", name=name)
+    result = {row["scenario"]: row["result"] for row in numbered}
+    sql.insert(connection, t.runs, [run_row(run, result=result[one.scenario]) for one in scenarios for run in one.runs])
+    sql.insert(connection, t.objectives, [row for run in runs for row in objective_rows(run)])
+    _put_added(connection, name, scenarios)
+    apply_marks(connection, [run.run for run in runs])
 
 
 def _put_added(connection: Connection, invocation: str, scenarios: Sequence[PastScenario]) -> None:
     """What older versions do not know of."""
     if additions.writable(connection, t.former_names):
         names = [{"invocation": invocation, "scenario": one.scenario, "was": one.was} for one in scenarios if one.was]
-        _insert(connection, t.former_names, names)
+        sql.insert(connection, t.former_names, names)
     if additions.writable(connection, t.strikes):
         runs = [run for one in scenarios for run in one.runs if run.moment is not None]
         struck = [{"run": run.run, "invocation": invocation, "moment": run.moment, "spread": run.spread} for run in runs]
-        _insert(connection, t.strikes, struck)
+        sql.insert(connection, t.strikes, struck)
 
 
 def _refuse_foreign(connection: Connection, runs: Collection[str]) -> None:
-    query = (
-        sa.select(t.runs.c.run, t.results.c.invocation)
-        .join(t.results, t.results.c.result == t.runs.c.result)
-        .where(t.runs.c.run.in_(runs))
-    )
-    for run, invocation in connection.execute(query):
+    query = "SELECT run, (SELECT invocation FROM results WHERE result = runs.result) FROM runs WHERE run IN :runs"
+    for run, invocation in sql.execute(connection, query, runs=runs).all():
         raise HistoryProblem(
             f"the run {run} is known as a part of the invocation {invocation}",
             hint="a run belongs to one invocation: one of the two folders was put together by hand",
         )
 
 
-def _key(inserted: sa.CursorResult[Any]) -> int:
-    key = inserted.inserted_primary_key
-    assert key is not None, "one row was inserted"
-    return int(key[0])
-
-
-def _insert(connection: Connection, table: sa.Table, rows: list[dict[str, Any]]) -> None:
-    if rows:
-        connection.execute(sa.insert(table), rows)
+def _delete(connection: Connection, table: sa.Table, invocation: str) -> bool:
+    """Whether there was a row of it."""
+    statement = f"DELETE FROM {table.name} WHERE invocation = :name"  # noqa: S608  # our own table
+    return sql.execute(connection, statement, name=invocation).rowcount > 0
 
 
 def put_documents(connection: Connection, invocation: str, blobs: Mapping[str, tuple[str, int]]) -> None:
-    """``blobs``: digest and size by the name of the document."""
-    connection.execute(sa.delete(t.artifacts).where(t.artifacts.c.invocation == invocation))
+    """Of an invocation that was just ``put``. ``blobs``: digest and size by the name of the document."""
     rows = [{"invocation": invocation, "name": name, "digest": of, "size": size} for name, (of, size) in blobs.items()]
-    _insert(connection, t.artifacts, rows)
+    sql.insert(connection, t.artifacts, rows)
 
 
 def drop(connection: Connection, invocation: str) -> None:
     """Forget an invocation with all that hangs on it."""
     for table in _BESIDES:
         if additions.writable(connection, table):
-            connection.execute(sa.delete(table).where(table.c.invocation == invocation))
-    connection.execute(sa.delete(t.invocations).where(t.invocations.c.invocation == invocation))
+            _delete(connection, table, invocation)
+    _delete(connection, t.invocations, invocation)
 
 
 def drop_left_over(connection: Connection) -> None:
@@ -155,20 +150,15 @@ def prune(connection: Connection, invocation: str, *, at: int, failures: Sequenc
         return
     connection.execute(sa.insert(t.pruned), [{"invocation": invocation, "at": at}])
     if additions.writable(connection, t.pruned_failures):
-        _forget_failures(connection, invocation)
+        _delete(connection, t.pruned_failures, invocation)
         kept = [{"invocation": invocation, "failures": encode(failures).decode()}] if failures else []
-        _insert(connection, t.pruned_failures, kept)
-
-
-def _forget_failures(connection: Connection, invocation: str) -> None:
-    connection.execute(sa.delete(t.pruned_failures).where(t.pruned_failures.c.invocation == invocation))
+        sql.insert(connection, t.pruned_failures, kept)
 
 
 def unprune(connection: Connection, invocation: str) -> None:
     """It was brought by hand, so it is wanted again."""
-    connection.execute(sa.delete(t.pruned).where(t.pruned.c.invocation == invocation))
-    if additions.writable(connection, t.pruned_failures):
-        _forget_failures(connection, invocation)
+    if _delete(connection, t.pruned, invocation) and additions.writable(connection, t.pruned_failures):
+        _delete(connection, t.pruned_failures, invocation)
 
 
 def put_mark(connection: Connection, mark: Mark) -> bool:
@@ -200,12 +190,10 @@ def put_delivery(connection: Connection, delivery: DeliveryRecord) -> bool:
 
 def apply_marks(connection: Connection, runs: Collection[str]) -> None:
     """Let the newest mark of each of these runs hold, and each of their results not count that holds an invalid run."""
-    for run in runs:
-        query = sa.select(t.marks).where(t.marks.c.run == run).order_by(t.marks.c.at.desc(), t.marks.c.mark.desc()).limit(1)
-        newest = connection.execute(query).first()
-        if newest is None:
-            continue
-        said = "" if newest.counts else newest.reason
+    query = "SELECT run, counts, reason FROM marks WHERE run IN :runs ORDER BY at, mark"
+    newest = {mark["run"]: mark for some in batches(list(runs)) for mark in sql.rows(connection, query, runs=some)}
+    for run, mark in newest.items():
+        said = "" if mark["counts"] else mark["reason"]
         connection.execute(sa.update(t.runs).where(t.runs.c.run == run).values(invalidated=said))
         result = sa.select(t.runs.c.result).where(t.runs.c.run == run).scalar_subquery()
         others = t.runs.alias()

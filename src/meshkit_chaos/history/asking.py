@@ -1,0 +1,143 @@
+"""An ``Ask`` as queries, and what they find as whole results.
+
+Queries are written for a million results: each walks an index, newest first, and stops when it has enough. A subject that few
+invocations have is looked up first; one that most have is only compared on the way. Nothing but our own words is ever put
+into their text.
+"""
+# ruff: noqa: S608  # see above
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from typing import Any, Final, get_args
+
+from msgspec import structs
+from sqlalchemy.engine import Connection
+
+from meshkit_chaos.history import additions, sql
+from meshkit_chaos.history import tables as t
+from meshkit_chaos.history.model import Ask, PastRun, PastScenario
+from meshkit_chaos.history.rows import Row, run_of, scenario_of
+from meshkit_chaos.judge.verdict import VerdictName
+
+_FEW: Final = 1000
+"""So many invocations of one subject are cheaper looked up than met on the way."""
+_AT_ONCE: Final = 500
+"""Values in one IN list."""
+_NEWEST_FIRST: Final = "ORDER BY at DESC, invocation DESC"
+_SUBJECT: Final = "(SELECT subject FROM invocations WHERE invocation = results.invocation) AS subject"
+_WAS: Final = (
+    "coalesce((SELECT was FROM former_names WHERE invocation = results.invocation AND scenario = results.scenario), '') AS was"
+)
+_STRUCK: Final = ", ".join(f"(SELECT {name} FROM strikes WHERE run = runs.run) AS {name}" for name in ("moment", "spread"))
+_SCENARIOS: Final = """
+    WITH RECURSIVE steps (name) AS (
+        SELECT min(scenario) FROM results
+        UNION ALL
+        SELECT (SELECT min(scenario) FROM results WHERE scenario > name) FROM steps WHERE name IS NOT NULL
+    )
+    SELECT name FROM steps WHERE name IS NOT NULL"""
+"""Every scenario there ever was, by jumping along the index from one to the next."""
+
+
+def asked(connection: Connection, ask: Ask) -> list[Row]:
+    """The rows of the results that are asked for, newest first."""
+    few = _few_invocations(connection, ask.subject)
+    if few == []:
+        return []
+    if ask.newest is None and not ask.scenarios:
+        where, values = _conditions(ask, few)
+        return _results(connection, f"{where} {_NEWEST_FIRST}, position", **values)
+    names = list(dict.fromkeys(ask.scenarios) or sql.execute(connection, _SCENARIOS).scalars())
+    if ask.newest == 1 and len(ask.verdicts) < 2 and not (ask.subject or ask.environment_class):
+        found = [row for some in batches(names) for row in _newest_of_each(connection, some, ask)]
+    else:
+        found = [row for name in names for row in _of_scenario(connection, name, ask, few)]
+    return sorted(found, key=_age, reverse=True)
+
+
+def of_invocation(connection: Connection, invocation: str) -> list[Row]:
+    """The rows of its results, in the order in which they were announced."""
+    return _results(connection, "invocation = :invocation ORDER BY position", invocation=invocation)
+
+
+def whole(connection: Connection, rows: Sequence[Row]) -> list[PastScenario]:
+    """Results with their runs, each with its objectives."""
+    runs: list[Row] = []
+    for ids in batches([row["result"] for row in rows]):
+        columns = f"*, {_STRUCK}" if additions.readable(connection, t.strikes) else "*"
+        runs += sql.rows(connection, f"SELECT {columns} FROM runs WHERE result IN :ids ORDER BY result, number, run", ids=ids)
+    objectives: dict[str, list[Row]] = defaultdict(list)
+    for ids in batches([run["run"] for run in runs]):
+        for row in sql.rows(connection, "SELECT * FROM objectives WHERE run IN :ids ORDER BY run, position", ids=ids):
+            objectives[row["run"]].append(row)
+    past: dict[int, list[PastRun]] = defaultdict(list)
+    for run in runs:
+        past[run["result"]].append(run_of(run, objectives[run["run"]]))
+    return [scenario_of(row, past[row["result"]]) for row in rows]
+
+
+def batches(values: list[Any]) -> Iterator[list[Any]]:
+    """As many at a time as one IN list takes."""
+    for start in range(0, len(values), _AT_ONCE):
+        yield values[start : start + _AT_ONCE]
+
+
+def _newest_of_each(connection: Connection, names: Sequence[str], ask: Ask) -> list[Row]:
+    """One seek in an index for each scenario, all in one question: a thousand questions would take a second."""
+    where, values = _conditions(ask, None)
+    named = {f"name{number}": name for number, name in enumerate(names)}
+    wanted = ", ".join(f"(:{key})" for key in named)
+    newest = f"SELECT result FROM results WHERE scenario = wanted.column1 AND {where} {_NEWEST_FIRST} LIMIT 1"
+    ids = sql.execute(connection, f"SELECT ({newest}) FROM (VALUES {wanted}) AS wanted", **values, **named).scalars()
+    return _results(connection, "result IN :ids", ids=[one for one in ids if one is not None])
+
+
+def _of_scenario(connection: Connection, name: str, ask: Ask, few: list[str] | None) -> list[Row]:
+    """One walk along an index for each verdict, so that what never happened is known at once and not searched for."""
+    narrow: tuple[VerdictName, ...] = ask.verdicts or (get_args(VerdictName) if ask.environment_class else ())
+    limit = "" if ask.newest is None else "LIMIT :newest"
+    found: list[Row] = []
+    for walk in [structs.replace(ask, verdicts=(one,)) for one in dict.fromkeys(narrow)] or [ask]:
+        where, values = _conditions(walk, few)
+        found += _results(connection, f"scenario = :name AND {where} {_NEWEST_FIRST} {limit}", name=name, **values)
+    return sorted(found, key=_age, reverse=True)[: ask.newest]
+
+
+def _age(row: Row) -> tuple[int, str, int]:
+    return row["at"], row["invocation"], -row["position"]
+
+
+def _results(connection: Connection, where: str, /, **values: Any) -> list[Row]:
+    """With the subject of the invocation and, where that can be known, the name that the scenario had before."""
+    besides = f"{_SUBJECT}, {_WAS}" if additions.readable(connection, t.former_names) else _SUBJECT
+    return sql.rows(connection, f"SELECT *, {besides} FROM results WHERE {where}", **values)
+
+
+def _conditions(ask: Ask, few: list[str] | None) -> tuple[str, dict[str, Any]]:
+    """What narrows the results besides their scenario, and the values that it names."""
+    values = {**structs.asdict(ask), "few": few}
+    wanted = {
+        "at >= :since": ask.since is not None,
+        "at < :before": ask.before is not None,
+        "invocation IN :few": few is not None,
+        "environment_class = :environment_class": bool(ask.environment_class),
+        "verdict IN :verdicts": bool(ask.verdicts),
+        "NOT invalidated": not ask.invalidated,
+    }
+    conditions = [text for text, holds in wanted.items() if holds]
+    for n, (key, value) in enumerate(ask.subject.items()):
+        conditions.append(f"(SELECT value FROM subjects WHERE invocation = results.invocation AND key = :key{n}) = :value{n}")
+        values |= {f"key{n}": key, f"value{n}": value}
+    return " AND ".join(conditions) or "TRUE", values
+
+
+def _few_invocations(connection: Connection, subject: dict[str, str]) -> list[str] | None:
+    """The invocations that have one pair of the subject, if there is a pair that only few have."""
+    query = "SELECT invocation FROM subjects WHERE key = :key AND value = :value LIMIT :few"
+    for key, value in subject.items():
+        found = list(sql.execute(connection, query, key=key, value=value, few=_FEW).scalars().all())
+        if len(found) < _FEW:
+            return found
+    return None

@@ -1,0 +1,54 @@
+"""Statements as plain SQL, the same text for SQLite and PostgreSQL.
+
+A pipeline runs each statement once or twice and exits, so SQLAlchemy's cache of compiled expressions never helps it, and
+compiling takes longer than the database needs to answer. What every pipeline runs is therefore written out. Values are always
+bound: ``:name`` for one, ``IN :names`` for a collection. SQLite gives booleans back as numbers.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Sequence
+from typing import Any, Final
+
+from sqlalchemy import Table
+from sqlalchemy.engine import Connection, CursorResult
+
+_PARAMETER: Final = re.compile(r"(IN )?:(\w+)")
+_MARKS: Final = {"sqlite": "?", "postgresql": "%s"}
+
+
+def execute(connection: Connection, statement: str, /, **values: Any) -> CursorResult[*tuple[Any, ...]]:
+    """Run one statement. Values that it does not name are ignored."""
+    mark = _MARKS[connection.dialect.name]
+    bound: list[object] = []
+
+    def bind(found: re.Match[str]) -> str:
+        if not found[1]:
+            bound.append(values[found[2]])
+            return mark
+        several = list(values[found[2]])
+        if connection.dialect.name == "postgresql" and len(several) != 1:  # with an array, an index gives no order
+            bound.append(several)
+            return f"= ANY({mark})"
+        bound.extend(several)
+        return f"IN ({', '.join([mark] * len(several))})"
+
+    return connection.exec_driver_sql(_PARAMETER.sub(bind, statement), tuple(bound))
+
+
+def rows(connection: Connection, statement: str, /, **values: Any) -> list[dict[str, Any]]:
+    """What a query finds, by the names of its columns."""
+    found = execute(connection, statement, **values)
+    names = tuple(found.keys())
+    return [dict(zip(names, row, strict=True)) for row in found.all()]
+
+
+def insert(connection: Connection, table: Table, new: Sequence[Mapping[str, Any]]) -> None:
+    """Add rows that all have the same columns."""
+    if not new:
+        return
+    columns = ", ".join(f'"{name}"' for name in new[0])
+    marks = ", ".join([_MARKS[connection.dialect.name]] * len(new[0]))
+    statement = f"INSERT INTO {table.name} ({columns}) VALUES ({marks})"  # noqa: S608  # our own names
+    connection.exec_driver_sql(statement, [tuple(row[name] for name in new[0]) for row in new])
