@@ -53,6 +53,8 @@ def pipelines_command() -> None:
 )
 @click.option("--simulated", metavar="FILE", default="", help="A simulated environment for pull requests.")
 @click.option("--native", is_flag=True, help="Build the binaries that the environments name first, and run exactly those.")
+@click.option("--bisect", metavar="DURATION", default="", help="After a first failure, search so long for the commit.")
+@click.option("--compare", metavar="FILE", default="", help="Build pull requests; compare with their base in this environment.")
 @click.option("--policy", default="chaos-gate.yaml", show_default=True, help="The gate's policy.")
 @click.option(
     "--branch", default="main", show_default=True, help="The protected branch: policy and overrides are read from it."

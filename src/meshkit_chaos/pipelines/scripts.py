@@ -14,7 +14,7 @@ from typing import Final
 
 _CALL: Final = re.compile(r"(?:\bmeshkit-chaos|\bpython3? (?:-\w+ )*-m meshkit_chaos)\s+(?!@)(?P<words>[^|&;<>)\"'$]*)")
 _JUDGES: Final = re.compile(
-    r"(?:run|judge|report|test|lint|plan|recover|gate (?:check|self-test)|native (?:build|verify)"
+    r"(?:run|compare|judge|report|test|lint|plan|recover|gate (?:check|self-test)|native (?:build|verify)"
     r"|pipelines (?:publish|check)|history (?:import|push|pull|verify)|notify (?:send|flush|watch|test|lint))\b"
 )
 _ERREXIT: Final = re.compile(r"\bset\s+(?:-\w*e\w*|-o\s+errexit)|\bset\s+-\w+\s+-o\s+errexit")

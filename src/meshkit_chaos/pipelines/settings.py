@@ -7,6 +7,7 @@ line breaks, paths out of the repository. Pure.
 from __future__ import annotations
 
 import re
+from math import ceil
 from typing import Final, Literal
 
 from msgspec import Struct
@@ -51,6 +52,8 @@ class PipelineSettings(Struct, frozen=True, kw_only=True):
     pull request.
     ``pages``: the dashboard is deployed to GitHub Pages, where others may read it. ``command``: how to write the files again.
     ``clusters``: each has a job with its own runner and secrets; ``environments`` and ``run_secrets`` are those of them all.
+    ``bisect``: how long a night searches for the commit after a first failure; ``compare``: the environment in which pull
+    requests are compared with their base. Empty: that is not done.
     """
 
     file: str
@@ -78,6 +81,12 @@ class PipelineSettings(Struct, frozen=True, kw_only=True):
     allow_commands: bool = False
     pages: bool = False
     clusters: tuple[Cluster, ...] = ()
+    bisect: str = ""
+    compare: str = ""
+
+    @property
+    def bisect_minutes(self) -> int:
+        return ceil(Duration.parse(self.bisect).seconds / 60)
 
     @property
     def secret_files(self) -> tuple[str, ...]:
@@ -114,6 +123,15 @@ def _is_window(text: str) -> bool:
         return False
 
 
+def _check_bisect(settings: PipelineSettings) -> None:
+    if not settings.bisect:
+        return
+    if not _is_window(settings.bisect) or not settings.bisect_minutes:
+        raise UsageError(f"--bisect {settings.bisect!r} is no budget", hint="a duration such as 1h")
+    if not settings.native or settings.clusters:
+        raise UsageError("--bisect builds commits and deploys them itself", hint="it needs --native, and --env, not --matrix")
+
+
 def checked(settings: PipelineSettings) -> PipelineSettings:
     """The settings as they are. Raises UsageError for the first that a definition cannot hold."""
     paths = {
@@ -123,6 +141,7 @@ def checked(settings: PipelineSettings) -> PipelineSettings:
         "--branch": settings.branch,
         **({"--routes": settings.routes} if settings.routes else {}),
         **({"--simulated": settings.simulated} if settings.simulated else {}),
+        **({"--compare": settings.compare} if settings.compare else {}),
     }
     for option, path in [*paths.items(), *(("--env", environment) for environment in settings.environments)]:
         if not is_path(path):
@@ -146,4 +165,5 @@ def checked(settings: PipelineSettings) -> PipelineSettings:
         raise UsageError("--shards would let several jobs break one cluster at once", hint="leave it out with --matrix")
     if not 1 <= settings.shards <= MOST_SHARDS:
         raise UsageError(f"--shards {settings.shards} is out of range", hint=f"1 to {MOST_SHARDS}")
+    _check_bisect(settings)
     return settings

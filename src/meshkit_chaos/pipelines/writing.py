@@ -47,12 +47,20 @@ _FOR_TELLING: Final[dict[Platform, dict[str, str]]] = {
     },
 }
 """Only for who has routes."""
+_FOR_COMPARING: Final[dict[Platform, dict[str, str]]] = {
+    "github": {
+        "compare.yml.j2": ".github/workflows/chaos-compare.yml",
+        "compare-comment.yml.j2": ".github/workflows/chaos-compare-comment.yml",
+    },
+    "azure": {"compare.yml.j2": "azure-pipelines/chaos-compare.yml"},
+}
 
 
 def definitions(platform: Platform, settings: PipelineSettings) -> dict[str, str]:
     """The text of every file of a platform, by its path from the repository's root."""
     environment = _environment()
     places = _PLACES[platform] | (_FOR_TELLING[platform] if settings.routes else {})
+    places |= _FOR_COMPARING[platform] if settings.compare else {}
     return {
         place: environment.get_template(f"{platform}/{name}").render(
             settings=settings, pin=PINS, install=settings.install or _to_fill_in(places["setup.yml.j2"])
