@@ -107,7 +107,7 @@ def rehearsed(
                 decided += decide_within(connection, decide(*whole), about=whole[0])
         for one in more:
             decided += decide_within(connection, one)
-        threads = _threads(deliveries(connection, since=database_ns(connection) - REMEMBERED.ns))
+        threads = _threads(deliveries(connection))
         connection.rollback()
     return decided, threads
 

@@ -68,7 +68,9 @@ def deciding(connection: Connection) -> None:
     writing.hold_outbox(connection)
 
 
-def deliveries(connection: Connection, *, since: int, about: str = "", night: str | None = None) -> tuple[Delivery, ...]:
+def deliveries(
+    connection: Connection, *, since: int | None = None, about: str = "", night: str | None = None
+) -> tuple[Delivery, ...]:
     """What was decided in every thread that was not silent since (wall-clock ns), in the order of deciding.
 
     Each pipeline adds rows, so most are left out: what is superseded, unless it tells ``about`` this invocation; and, where a
@@ -80,6 +82,7 @@ def deliveries(connection: Connection, *, since: int, about: str = "", night: st
     if about:
         query = "SELECT * FROM outbox WHERE state = 'superseded' AND action LIKE :about"
         rows += sql.rows(connection, query, about=f'%"{about}"%')
+    since = database_ns(connection) - REMEMBERED.ns if since is None else since
     alive = {row["thread"] for row in rows if row["at"] >= since}
     return tuple(delivery_in(row) for row in sorted(rows, key=_ORDER) if row["thread"] in alive)
 
