@@ -21,7 +21,11 @@ clusters:
   - {id: eu-1, environment: simulated-mesh.yaml, secret_files: [KUBECONFIG], secrets: [MESH_TOKEN]}
   - {id: us-1, environment: simulated-mesh.yaml, secret_files: [KUBECONFIG]}
 """
-POLICY = "version: 1\nmatch: commit\nsimulated: accepted\nrequirements: [{id: all, scenarios: [leader-killed]}]\n"
+POLICY = """version: 1
+match: commit
+simulated: accepted
+requirements: [{id: all, scenarios: [leader-killed], clusters: [eu-1, us-1]}]
+"""
 WITNESS = """#!/bin/sh
 echo "$1 of $CLUSTER has [$(cat "${{KUBECONFIG:-/dev/null}}")] [$MESH_TOKEN]" >> {seen}
 exec {python} -m meshkit_chaos "$@"
@@ -43,8 +47,11 @@ def init(folder: Path, platform: str, *words: str, matrix: str = MATRIX) -> int:
 )
 def test_init_says_where_secrets_go(platform: str, note: str, own_state: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """Also from a file as Windows saves it; and `check` finds nothing in what was written."""
+    (own_state / "chaos-gate.yaml").write_text(POLICY.replace("eu-1, ", ""))
     assert init(own_state, platform, matrix="\ufeff" + MATRIX.replace("\n", "\r\n")) == 0
-    assert note in capsys.readouterr().err
+    said = capsys.readouterr().err
+    assert note in said
+    assert "the gate opens without a result from eu-1: " in said
     assert run(["pipelines", "check"]) == 0
 
 

@@ -16,6 +16,7 @@ from msgspec import structs
 from meshkit_chaos.cli.pipeline_clusters import secrets_to_make
 from meshkit_chaos.cli.pipeline_needs import needs
 from meshkit_chaos.gate.load import load_policy
+from meshkit_chaos.judge.phrases import listed
 from meshkit_chaos.pipelines.settings import PipelineSettings, Platform
 from meshkit_chaos.scenario.load import load_environment
 
@@ -48,8 +49,8 @@ def notes(platform: Platform, settings: PipelineSettings, folder: Path) -> Itera
         elif path.is_file():
             yield f"{name} is not right, so no night runs on it: mend it (`meshkit-chaos lint {name}`), and write these again"
     where = "the repository" if platform == "github" else "the pipeline"
-    for cluster in settings.clusters:
-        yield from secrets_to_make(cluster, platform)
+    if settings.clusters:
+        yield from _of_clusters(platform, settings, folder / settings.policy)
     shared = () if settings.clusters else settings.run_secrets
     for who, names in (("runs read", shared), ("who tells people reads", settings.secrets)):
         if names:
@@ -64,6 +65,15 @@ def _on_its_runners(settings: PipelineSettings, environment: str) -> PipelineSet
     """What a hosted machine lacks does not matter where every cluster of an environment has a runner of its own."""
     runners = [one.runs_on for one in settings.clusters if one.environment == environment]
     return structs.replace(settings, runs_on=runners[0]) if runners and all(runners) else settings
+
+
+def _of_clusters(platform: Platform, settings: PipelineSettings, policy: Path) -> Iterator[str]:
+    for cluster in settings.clusters:
+        yield from secrets_to_make(cluster, platform)
+    loaded = load_policy(policy.read_bytes(), path=str(policy)).value if policy.is_file() else None
+    required = {name for one in loaded.requirements for name in one.clusters} if loaded else set[str]()
+    if others := [one.id for one in settings.clusters if one.id not in required]:
+        yield f"the gate opens without a result from {listed(others)}: add them to a requirement's `clusters:`"
 
 
 def _server(folder: Path) -> str:

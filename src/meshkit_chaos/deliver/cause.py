@@ -46,7 +46,10 @@ WORDS: Final[dict[CauseKind, str]] = {
 
 
 class Cause(Struct, frozen=True, kw_only=True):
-    """``shared``: what several causes have in common that are told as one, such as ``module leadership``."""
+    """``shared``: what several causes have in common that are told as one, such as ``module leadership``.
+
+    Of an environment that was left dirty it names the cluster: each is mended by itself.
+    """
 
     kind: CauseKind
     environment_class: str = ""
@@ -67,7 +70,7 @@ class Cause(Struct, frozen=True, kw_only=True):
 
     @property
     def storm(self) -> bool:
-        return bool(self.shared) and self.kind not in ("nightly-missing", "gate")
+        return bool(self.shared) and self.kind not in ("nightly-missing", "gate", "dirty")
 
     @property
     def words(self) -> str:

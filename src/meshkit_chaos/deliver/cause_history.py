@@ -23,7 +23,7 @@ LINE_RESULTS: Final = 40
 ALL_RESULTS: Final = 60
 """The same for all branches together."""
 GONE: Final = Duration.parse("7d")
-"""A branch of a pull request without a run in this time counts as merged or abandoned."""
+"""A branch of a pull request without a run in this time counts as merged or abandoned, a cluster as retired."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,15 +82,17 @@ def cause_history(
 ) -> CauseHistory:
     """Ask history for what went before. The results that are given count instead of what history holds of this invocation.
 
-    ``nightly``: pairs in the subject of a nightly; empty where nothing tells one.
+    ``nightly``: pairs in the subject of a nightly; empty where nothing tells one. Where it ran in a cluster, only that
+    cluster's results are read.
     """
     branch = invocation.subject.get("branch", "")
+    here = {"cluster": cluster} if (cluster := cluster_of(invocation)) else {}
     former = former_ids(results, history)
     names = tuple(sorted({one.scenario for one in results} | former.keys()))
 
     def asked(count: int, **subject: str) -> list[PastScenario]:
-        found = history.results(Ask(scenarios=names, subject=subject, newest=count)) if names else ()
-        return [structs.replace(one, scenario=former.get(one.scenario, one.scenario)) for one in found]
+        found = history.results(Ask(scenarios=names, subject=here | subject, newest=count)) if names else ()
+        return renamed(found, former)
 
     every = asked(ALL_RESULTS)
     nights = asked(LINE_RESULTS, **nightly) if nightly else []
@@ -107,6 +109,11 @@ def cause_history(
         line=_grouped((one for one in (*line, *own) if branch_of(one) == branch), invocation, counting),
         every=_grouped((*every, *nights), invocation, counting),
     )
+
+
+def renamed(results: Iterable[PastScenario], former: dict[str, str]) -> list[PastScenario]:
+    """Results under the ids that their scenarios have now."""
+    return [structs.replace(one, scenario=former[one.scenario]) if one.scenario in former else one for one in results]
 
 
 def former_ids(results: Sequence[PastScenario], history: HistoryReader) -> dict[str, str]:
@@ -128,6 +135,10 @@ def _is_nightly(one: PastScenario | PastInvocation, nightly: dict[str, str]) -> 
 
 def branch_of(result: PastScenario) -> str:
     return result.subject.get("branch", "")
+
+
+def cluster_of(one: PastScenario | PastInvocation) -> str:
+    return one.subject.get("cluster", "")
 
 
 def _grouped(
@@ -260,8 +271,9 @@ def same_build(one: PastScenario, other: PastScenario) -> bool:
 
 
 def passed_since(result: PastScenario, later: Iterable[PastScenario]) -> PastScenario | None:
-    """The first pass of the same build after a result that is none: the build is not steady."""
-    passes = [one for one in later if one.verdict == "pass" and one.counts and _newer(one, result) and same_build(one, result)]
+    """The first pass of the same build in the same cluster after a result that is none: the build is not steady."""
+    there = (one for one in later if cluster_of(one) == cluster_of(result))
+    passes = [one for one in there if one.verdict == "pass" and one.counts and _newer(one, result) and same_build(one, result)]
     return min(passes, key=lambda one: (one.at, one.invocation), default=None)
 
 

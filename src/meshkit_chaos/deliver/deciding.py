@@ -9,9 +9,11 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime, timedelta
 
+from msgspec import structs
+
 from meshkit_chaos.deliver.action import Action, Delivery, Occasion, Ticket
 from meshkit_chaos.deliver.cause import Cause, digest
-from meshkit_chaos.deliver.cause_history import branch_of, cause_history, occurrences
+from meshkit_chaos.deliver.cause_history import branch_of, cause_history, cluster_of, merged, occurrences
 from meshkit_chaos.deliver.deciding_causes import ChannelView, decide_causes
 from meshkit_chaos.deliver.message_parts import owners
 from meshkit_chaos.deliver.messages_nights import NightResults, clean_again, left_dirty, summary
@@ -49,7 +51,9 @@ def decide(
     found: list[Action] = []
     for channel in routing.channels:
         known_threads = threads(deliveries, channel.id, former=around.former)
-        view = ChannelView(routing=routing, channel=channel, threads=known_threads, around=around, occurrences=seen, now=now)
+        view = ChannelView(
+            routing=routing, channel=channel, threads=known_threads, history=history, around=around, occurrences=seen, now=now
+        )
         found += _dirty(view, scenarios)
         found += decide_causes(view)
         if night is not None:
@@ -103,7 +107,10 @@ def _night_before(night: NightResults, history: HistoryReader) -> dict[str, tupl
         return {}
     asked = Ask(scenarios=names, subject={"branch": branch} if branch else {}, before=first.at, newest=4)
     earlier: dict[str, list[PastScenario]] = {}
-    for one in history.results(asked):
+    found = history.results(asked)
+    # the last few of many clusters do not tell whether any failed
+    bad = history.results(structs.replace(asked, verdicts=("fail",))) if any(map(cluster_of, found)) else ()
+    for one in merged(found, bad):
         if branch_of(one) == branch:
             earlier.setdefault(one.scenario, []).append(one)
     return {name: tuple(one for one in ones if night_of(one.at) == night_of(ones[0].at)) for name, ones in earlier.items()}
@@ -143,8 +150,9 @@ def _dirty(view: ChannelView, scenarios: Sequence[PastScenario]) -> Iterator[Act
     classes: dict[str, list[PastScenario]] = {}
     for one in scenarios:
         classes.setdefault(one.environment_class, []).append(one)
+    cluster = cluster_of(view.around.invocation)
     for name, results in sorted(classes.items()):
-        cause = Cause(kind="dirty", environment_class=name)
+        cause = Cause(kind="dirty", environment_class=name, shared=cluster and f"cluster {cluster}")
         thread = opened(cause.key, view.threads)
         dirty = [one for one in results if one.environment == "dirty"]
         clean = [one for one in results if one.environment == "clean"]

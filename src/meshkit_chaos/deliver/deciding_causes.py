@@ -18,6 +18,7 @@ from meshkit_chaos.deliver.branches import SHARED, is_default, is_on, place_of
 from meshkit_chaos.deliver.cause import UNPROVEN, Cause, digest
 from meshkit_chaos.deliver.cause_history import CauseHistory, Occurrence, clean, clean_row, merged, shows
 from meshkit_chaos.deliver.channels.channel import Channel
+from meshkit_chaos.deliver.clusters import others_are_clean
 from meshkit_chaos.deliver.message import Message
 from meshkit_chaos.deliver.message_parts import owners
 from meshkit_chaos.deliver.messages_causes import (
@@ -34,7 +35,7 @@ from meshkit_chaos.deliver.routing import Topic, reason
 from meshkit_chaos.deliver.settings import Routing
 from meshkit_chaos.deliver.storms import Storm, belongs, rolled_up
 from meshkit_chaos.deliver.threads import Thread
-from meshkit_chaos.history.model import PastScenario
+from meshkit_chaos.history.model import HistoryReader, PastScenario
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -44,6 +45,7 @@ class ChannelView:
     routing: Routing
     channel: Channel
     threads: dict[str, Thread]
+    history: HistoryReader
     around: CauseHistory
     occurrences: tuple[Occurrence, ...]
     now: int
@@ -254,6 +256,8 @@ def _not_seen(view: ChannelView, thread: Thread) -> Iterator[Action]:
     needed = view.routing.rules.close_after
     over = row >= needed
     if not row or (not over and (not thread.waiting or thread.covers(view.invocation))):
+        return
+    if not others_are_clean(view.history, view.around, members, branch=branch, row=min(row, needed)):
         return
     every = merged(*(view.around.evidence(one, branch) for one in members))
     of: dict[str, list[Cause]] = {}

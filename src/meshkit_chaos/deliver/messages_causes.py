@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from meshkit_chaos.clock import minute
 from meshkit_chaos.deliver.branches import place_of
 from meshkit_chaos.deliver.cause import UNPROVEN, WORDS, Cause
-from meshkit_chaos.deliver.cause_history import CauseHistory, Occurrence, Since, passed_since, shows, since
+from meshkit_chaos.deliver.cause_history import CauseHistory, Occurrence, Since, cluster_of, passed_since, shows, since
 from meshkit_chaos.deliver.message import Message, Point, Section, Tone
 from meshkit_chaos.deliver.message_parts import (
     clearest_run,
@@ -201,6 +201,7 @@ def _message(details: CauseDetails, *, title: str, lead: str, loud: bool) -> Mes
                 ("commit", short(commit_of(result))),
                 ("branch", result.subject.get("branch", "")),
                 ("environment", result.environment_class),
+                ("cluster", cluster_of(result)),
                 ("severity", result.severity),
                 ("owner", ", ".join(owners(one.result for one in details.occurrences))),
                 ("first bad", seen(found.first_bad)),

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from functools import cached_property
 
 from meshkit_chaos.clock import minute
 from meshkit_chaos.deliver.cause import Cause
-from meshkit_chaos.deliver.cause_history import causes_of, passed_since
+from meshkit_chaos.deliver.cause_history import causes_of, cluster_of, passed_since
 from meshkit_chaos.deliver.message import Link, Message, Point, Section
 from meshkit_chaos.deliver.message_parts import TONES, commit_of, facts, filled, line, links, owners, short, why
 from meshkit_chaos.deliver.routing import weight
@@ -19,7 +20,7 @@ from meshkit_chaos.judge.verdict import VerdictName
 from meshkit_chaos.report.wording import WORD, counts
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@dataclass(frozen=True, kw_only=True)
 class NightResults:
     """All invocations of one night and one branch, oldest first, with their results. ``day``: the morning that it ends on."""
 
@@ -27,11 +28,11 @@ class NightResults:
     invocations: tuple[PastInvocation, ...]
     results: tuple[PastScenario, ...]
 
-    @property
+    @cached_property
     def counting(self) -> tuple[PastScenario, ...]:
         return tuple(one for one in self.results if one.counts)
 
-    @property
+    @cached_property
     def verdicts(self) -> dict[str, VerdictName]:
         """Each scenario with the worst that was seen of it: a later pass does not undo an earlier failure."""
         found: dict[str, VerdictName] = {}
@@ -103,10 +104,14 @@ def summary(routing: Routing, night: NightResults, *, before: Before) -> Message
 
 def _sections(night: NightResults, before: Before) -> Iterable[Section]:
     ordered = sorted(night.counting, key=lambda one: (-weight(one.severity), one.scenario, one.at))
+    bad = _alike(one for one in ordered if one.verdict != "pass")
     groups: tuple[tuple[str, list[Point]], ...] = (
-        ("left dirty", [Point(text=f"{one.scenario}: {one.environment_class}", tone="bad") for one in night.dirty]),
-        ("failed", [_point(one, night, before) for one in ordered if one.verdict == "fail"]),
-        ("proved nothing", [_point(one, night, before) for one in ordered if one.verdict not in ("pass", "fail")]),
+        (
+            "left dirty",
+            [Point(text=f"{one.scenario}{_where([one])}: {one.environment_class}", tone="bad") for one in night.dirty],
+        ),
+        ("failed", [_point(same, night, before) for same in bad if same[0].verdict == "fail"]),
+        ("proved nothing", [_point(same, night, before) for same in bad if same[0].verdict != "fail"]),
         ("passed again", [_passed_again(name, night, before) for name in sorted(_again(night, before))]),
         ("flaky: a pass with failures", [_flaky(one) for one in ordered if one.verdict == "pass" and one.flaky]),
         ("set aside by people", [_aside(one) for one in night.results if not one.counts]),
@@ -114,19 +119,33 @@ def _sections(night: NightResults, before: Before) -> Iterable[Section]:
     return (Section(heading=heading, points=tuple(points)) for heading, points in groups if points)
 
 
+def _alike(results: Iterable[PastScenario]) -> list[list[PastScenario]]:
+    """Clusters that show the same causes share a line."""
+    found: dict[object, list[PastScenario]] = {}
+    for one in results:
+        found.setdefault((causes_of(one), "" if cluster_of(one) else one.invocation), []).append(one)
+    return list(found.values())
+
+
+def _where(results: Sequence[PastScenario]) -> str:
+    clusters = sorted(set(map(cluster_of, results)) - {""})
+    return f" in {listed(clusters)}" if clusters else ""
+
+
 def _stood(before: Before, scenario: str) -> VerdictName | None:
     """How a scenario stood the night before; None where that is not known."""
     return joined(one.verdict for one in before[scenario]) if scenario in before else None
 
 
-def _point(one: PastScenario, night: NightResults, before: Before) -> Point:
+def _point(alike: Sequence[PastScenario], night: NightResults, before: Before) -> Point:
+    one = alike[0]
     known = _stood(before, one.scenario)
     new = "" if known is None else f" (the night before: {WORD[known].lower()})"
     later = passed_since(one, [other for other in night.counting if other.scenario == one.scenario])
     new += f"; the same build passed on {minute(later.at)}" if later else ""
     causes = causes_of(one)
     text = "; ".join(dict.fromkeys(why(one, cause) for cause in causes))
-    return Point(text=line(f"{one.scenario}: {text}{new}"), tone=TONES[one.verdict])
+    return Point(text=line(f"{one.scenario}{_where(alike)}: {text}{new}"), tone=TONES[one.verdict])
 
 
 def _again(night: NightResults, before: Before) -> Iterable[str]:
@@ -154,8 +173,9 @@ def _aside(one: PastScenario) -> Point:
 def left_dirty(routing: Routing, cause: Cause, results: Sequence[PastScenario]) -> Message:
     """Something is still broken, and the next run there will refuse."""
     first = results[0]
+    place = cause.shared or cause.environment_class or "of no known class"
     return Message(
-        title=line(f"{routing.project}: an environment was left dirty: {cause.environment_class or 'of no known class'}", 200),
+        title=line(f"{routing.project}: an environment was left dirty: {place}", 200),
         lead=line(
             f"After {listed(one.scenario for one in results)} the rollback was not seen to hold. The next run there refuses."
         ),
@@ -179,7 +199,9 @@ def left_dirty(routing: Routing, cause: Cause, results: Sequence[PastScenario]) 
 def clean_again(routing: Routing, cause: Cause, result: PastScenario, *, begun: int) -> Message:
     """A later run on the class left its environment clean, and that was verified."""
     return Message(
-        title=line(f"Recovered: {routing.project}: {cause.environment_class or 'an environment'} is clean", 200),
+        title=line(
+            f"Recovered: {routing.project}: {cause.shared or cause.environment_class or 'an environment'} is clean", 200
+        ),
         lead=line(
             f"{result.scenario} was rolled back on {minute(result.at)}, and that was verified. First told {minute(begun)}."
         ),

@@ -12,18 +12,16 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from types import TracebackType
-from typing import Final, Literal
+from typing import TYPE_CHECKING, Final, Literal
 
 from sqlalchemy.engine import Connection
 
-from meshkit_chaos.campaign.results import Results, read_results
 from meshkit_chaos.clock import Clock, ulid
 from meshkit_chaos.errors import HistoryProblem, JournalDamaged, UsageError
 from meshkit_chaos.history import writing
 from meshkit_chaos.history.bundles import collect, is_ulid, pack, spread, unpack
 from meshkit_chaos.history.database import Database
 from meshkit_chaos.history.deliveries import delivery_file, newest, read_delivery
-from meshkit_chaos.history.deriving import past
 from meshkit_chaos.history.evidence import LOG, Evidence, digest, goes_on
 from meshkit_chaos.history.file_store import Store, blob_name
 from meshkit_chaos.history.logs import collect_logs, pack_logs, unpack_logs
@@ -33,8 +31,11 @@ from meshkit_chaos.history.reading import IndexReader
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.slo.codec import builtins
 
+if TYPE_CHECKING:
+    from meshkit_chaos.campaign.results import Results
+
 How = Literal["new", "grew", "known", "older", "pruned"]
-Documents = Callable[[Results], Mapping[str, bytes]]
+Documents = Callable[["Results"], Mapping[str, bytes]]
 Within = Callable[[Connection, PastInvocation, tuple[PastScenario, ...], How], None]
 """What else is written in the transaction that takes an invocation in: both are there afterwards, or neither."""
 
@@ -189,6 +190,9 @@ class History(IndexReader):
 
 def derive(evidence: Evidence, documents: Documents = no_documents) -> Derived:
     """Everything that follows from evidence. Raises JournalDamaged, HistoryProblem."""
+    from meshkit_chaos.campaign.results import read_results  # noqa: PLC0415  # who only reads history needs no judge
+    from meshkit_chaos.history.deriving import past  # noqa: PLC0415  # as above
+
     with tempfile.TemporaryDirectory(prefix="meshkit-chaos-") as folder:
         spread(evidence, Path(folder))
         results = read_results(Path(folder))

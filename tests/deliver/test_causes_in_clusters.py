@@ -1,0 +1,65 @@
+"""One cause in many clusters is one message, and passes elsewhere neither hide nor end it."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable
+
+import pytest
+from notify_worlds import Shown, World, occasions, routes
+
+PASSES, FAILS = Shown("leader-killed"), Shown("leader-killed", "fail")
+ALL = range(14)
+
+
+@pytest.fixture
+def world() -> World:
+    return World(routes(routes="[{id: all, to: [chat], occasions: [first-failure, recovered, environment-dirty]}]"))
+
+
+def night(
+    world: World, day: int, bad: Collection[int] = (), *, shown: Shown = FAILS, clusters: Iterable[int] = ALL
+) -> list[str]:
+    """What is told of a night in which these clusters are bad."""
+    told = [world.night(day + one / 1000, shown if one in bad else PASSES, cluster=f"eu-{one}") for one in clusters]
+    return [occasion for actions in told for occasion in occasions(actions, "chat")]
+
+
+@pytest.mark.parametrize("bad", [[0], [13], ALL])
+def test_it_is_told_once_and_ends_after_three_clean_nights(world: World, bad: Collection[int]) -> None:
+    """Not after three clean clusters."""
+    told = [night(world, day, bad if day in (3, 4) else ()) for day in range(8)]
+    assert told == [[], [], [], ["first-failure"], [], [], [], ["recovered"]]
+
+
+def test_a_silent_cluster_keeps_it_open_for_a_week(world: World) -> None:
+    """Then it counts as retired."""
+    night(world, 0, ALL)
+    assert [day for day in range(1, 10) if night(world, day, clusters=ALL[1:]) == ["recovered"]] == [7]
+
+
+def test_a_failure_that_arrives_after_newer_passes_is_told(world: World) -> None:
+    """A failing run often takes longer than those that began after it. The message names its cluster."""
+    assert night(world, 0, [0], clusters=reversed(ALL)) == ["first-failure"]
+    assert ("cluster", "eu-0") in [(fact.label, fact.value) for fact in world.told[0].action.message.facts]
+
+
+def test_results_without_evidence_are_counted_in_each_cluster(world: World) -> None:
+    """Three nights in a row are told, although others pass in between."""
+    assert [night(world, day, [5], shown=Shown("leader-killed", "invalid")) for day in range(3)] == [[], [], ["first-failure"]]
+
+
+def test_each_dirty_cluster_is_told_until_itself_is_clean(world: World) -> None:
+    """Somebody has to go to each."""
+    assert night(world, 0, [1, 2], shown=Shown("leader-killed", environment="dirty")) == ["environment-dirty"] * 2
+    assert night(world, 1, clusters=[0, 2, 3]) == ["recovered"]
+    assert world.told[-1].action.message.title == "Recovered: MeshKit: cluster eu-2 is clean"
+
+
+def test_the_summary_has_one_line_for_a_cause() -> None:
+    """It names the clusters, and knows that one failed the night before."""
+    world = World(routes(routes="[{id: all, to: [chat], occasions: [summary]}]"))
+    night(world, 0, [0])
+    night(world, 1, range(6))
+    assert [point.text for section in world.told[-1].action.message.sections for point in section.points] == [
+        "leader-killed in eu-0, eu-1, eu-2, eu-3 and 2 more: converge took 8 s, the limit is 5 s (the night before: fail)"
+    ]
