@@ -15,9 +15,9 @@ from meshkit_chaos.deliver.grammar import LinksText, NotifyText, RouteText, Rule
 from meshkit_chaos.deliver.lint import lint_labels, lint_routing
 from meshkit_chaos.deliver.settings import Links, NotifyRules, Route, Routing
 from meshkit_chaos.errors import Problem
+from meshkit_chaos.scenario.admission import Loaded, admitted, loaded, without_echoes
 from meshkit_chaos.scenario.findings import At, Findings
 from meshkit_chaos.scenario.lint_names import Labels
-from meshkit_chaos.scenario.load import Loaded, admitted, loaded, without_echoes
 from meshkit_chaos.scenario.yaml_positions import Node, compose
 
 _SHORTEST_SECRET: Final = 8
