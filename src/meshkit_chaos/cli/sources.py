@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from contextlib import AbstractAsyncContextManager
 from pathlib import Path
-from typing import cast
+from typing import Protocol, cast, runtime_checkable
+
+from msgspec import structs
 
 from meshkit_chaos.clock import Clock
 from meshkit_chaos.environments.kinds.driver import StandingEnvironment
@@ -16,6 +18,16 @@ from meshkit_chaos.measure.connecting import Connection
 from meshkit_chaos.measure.exchange import Exchange
 from meshkit_chaos.scenario.environment import EnvironmentDescription
 from meshkit_chaos.scenario.kinds.table import is_virtual
+from meshkit_chaos.scenario.templates import references
+
+
+@runtime_checkable
+class HostsMetricServer(Protocol):
+    """An environment in which the metric server may have a name that means nothing to this machine."""
+
+    def metric_server_url(self) -> str:
+        """Where it is reached from here; empty until the members are known."""
+        ...
 
 
 def connection_for(description: EnvironmentDescription, environment: Environment, clock: Clock) -> Connection | None:
@@ -25,7 +37,11 @@ def connection_for(description: EnvironmentDescription, environment: Environment
         return None
     if is_virtual(description):
         raise CannotRun(f"nothing scrapes an environment of kind {description.kind}", hint="write `url` below `metrics`")
-    members = {spec.name: spec.values for spec in cast(StandingEnvironment, environment).state.members}
+    specs, needed = cast(StandingEnvironment, environment).state.members, set(references(external.member_value))
+    # A client or a dependency may lack the port that tells members apart: the server has no name for it then.
+    members = {spec.name: spec.values for spec in specs if spec.of_mesh or needed <= spec.values.keys()}
+    if isinstance(environment, HostsMetricServer) and (url := environment.metric_server_url()):
+        external = structs.replace(external, access=structs.replace(external.access, url=url))
     first = next(iter(members.values()), {})
     return Connection(
         external=external,

@@ -73,9 +73,8 @@ def counted(links: Callable[[Aim], Links], lack: Lack) -> Effect:
                 return f"no such layer is in force on what {sender} sends"
             if (counts := after[sender].counts.get(aim.node)) is not None:
                 seen.append(counts)
-        if not seen:
-            return "nobody counts the packets of its links"
-        return lack(_sum(seen))
+        missing = lack(_sum(seen))
+        return "nobody counts the packets of its links" if missing and not seen else missing
 
     return effect
 
@@ -315,8 +314,8 @@ BANDWIDTH: Final = _fault(
 DNS_FAILURE: Final = _fault(
     "dns-failure",
     "Lose the member's DNS traffic (port 53, UDP and TCP), so that it resolves no name. Name servers are members or clients of "
-    "the environment: nothing else is behind a link.",
-    _always(LinkPolicy(cut=True, only="dns")),
+    "the environment: nothing else is behind a link, but for the one that Docker builds into each container.",
+    lambda aim: LinkPolicy(cut=True, only="dns", port_of=aim.targets),
     (WAY, ALL_LINKS),
     at_once=_IN_FORCE,
     over_time=(suffered("dropped", "dropped"), "DNS packets were dropped while it was held"),

@@ -1,0 +1,1 @@
+"""Members as the containers of a compose project. ``environment.py`` puts the parts together."""

@@ -1,0 +1,143 @@
+"""The containers of one project as the Engine sees them now, and which member each of them is."""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+import json
+import re
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass
+from typing import Any, Final
+
+from meshkit_chaos.environments.kinds.compose.engine import DockerEngine
+from meshkit_chaos.errors import EnvironmentProblem
+
+PROJECT_LABEL: Final = "com.docker.compose.project"
+_SERVICE_LABEL: Final = "com.docker.compose.service"
+_NUMBER_LABEL: Final = "com.docker.compose.container-number"
+_ONE_OFF_LABEL: Final = "com.docker.compose.oneoff"
+
+
+def member_name(service: str) -> str:
+    """Services may have capitals, dots and underscores in their names; members may not."""
+    return re.sub(r"[^a-z0-9-]", "-", service.lower())
+
+
+@dataclass(frozen=True, slots=True)
+class Container:
+    """What ``docker inspect`` says of one."""
+
+    facts: Mapping[str, Any]
+
+    @property
+    def id(self) -> str:
+        return str(self.facts["Id"])
+
+    @property
+    def path(self) -> str:
+        """Where it is in the Engine's interface."""
+        return f"/containers/{self.id}"
+
+    @property
+    def up(self) -> bool:
+        """Docker also calls one running that waits for its restart policy."""
+        return bool(self.facts["State"]["Running"] and not self.facts["State"]["Restarting"])
+
+    @property
+    def paused(self) -> bool:
+        return bool(self.up and self.facts["State"]["Paused"])
+
+    @property
+    def exit_status(self) -> int | None:
+        """None while it runs, or is about to run again."""
+        return None if self.facts["State"]["Running"] else int(self.facts["State"]["ExitCode"])
+
+    @property
+    def health(self) -> str:
+        """``starting``, ``healthy`` or ``unhealthy``; one without a health check is healthy."""
+        return str((self.facts["State"].get("Health") or {}).get("Status", "healthy"))
+
+    @property
+    def identity(self) -> str:
+        """Changes with every start."""
+        return f"{self.id[:12]}@{self.facts['State']['StartedAt']}"
+
+    @property
+    def networks(self) -> Mapping[str, Mapping[str, Any]]:
+        return self.facts["NetworkSettings"]["Networks"] or {}
+
+    @property
+    def addresses(self) -> tuple[str, ...]:
+        """In all of its networks, IPv4 first; none while it is down."""
+        found = (network.get(key) for key in ("IPAddress", "GlobalIPv6Address") for network in self.networks.values())
+        return tuple(address for address in found if address and self.up)
+
+    @property
+    def shared_network(self) -> str:
+        """``host`` or ``container:ID`` where its network namespace is not its own, else empty."""
+        mode = "host" if "host" in self.networks else str(self.facts["HostConfig"]["NetworkMode"])
+        return mode if mode == "host" or mode.startswith("container:") else ""
+
+    @property
+    def volumes(self) -> frozenset[str]:
+        return frozenset(mount["Name"] for mount in self.facts["Mounts"] or () if mount["Type"] == "volume")
+
+    @property
+    def anonymous_volumes(self) -> frozenset[str]:
+        """Those that were made for it. One that has ``volumes_from`` may have those of anybody."""
+        borrows = self.facts["HostConfig"].get("VolumesFrom")
+        return frozenset(name for name in self.volumes if re.fullmatch("[0-9a-f]{64}", name) and not borrows)
+
+    def configuration_digest(self, *, without: Collection[str]) -> str:
+        """Of its command, user, mount points and environment, ``without`` the variables that only a joining member has."""
+        config = self.facts["Config"]
+        variables = sorted(entry for entry in config["Env"] or () if entry.partition("=")[0] not in without)
+        mounts = sorted(mount["Destination"] for mount in self.facts["Mounts"] or ())
+        told = json.dumps([self.facts["Path"], self.facts["Args"], config.get("User"), mounts, variables])
+        return hashlib.sha256(told.encode()).hexdigest()
+
+
+class ProjectContainers:
+    """Finds containers by Compose's labels, so that one which was made anew is still the same member.
+
+    A container is called as its service is, or ``SERVICE-N`` where it is a further replica or ``members`` call it so.
+    """
+
+    def __init__(self, engine: DockerEngine, project: str, members: Collection[str]) -> None:
+        self.engine, self.project = engine, project
+        self._members = members
+        self._ids: dict[str, str] = {}
+
+    async def all(self) -> dict[str, Container]:
+        """Members or not, running or not; but none of ``compose run``."""
+        listed = await self.engine.labelled("containers", f"{PROJECT_LABEL}={self.project}")
+        labels = {one["Id"]: one["Labels"] for one in listed if one["Labels"].get(_ONE_OFF_LABEL) == "False"}
+        services = {member_name(own[_SERVICE_LABEL]) for own in labels.values()}
+        self._ids = ids = dict(sorted((self._name(own, services), container) for container, own in labels.items()))
+        found = await asyncio.gather(*map(self.by_id, ids.values()))
+        return {name: container for name, container in zip(ids, found, strict=True) if container is not None}
+
+    async def find(self, name: str) -> Container | None:
+        known = await self.by_id(self._ids[name]) if name in self._ids else None
+        return known or (await self.all()).get(name)
+
+    async def needed(self, name: str) -> Container:
+        """Raises EnvironmentProblem where there is none. It is not made anew: without its data it would not be the same."""
+        container = await self.find(name)
+        if container is None:
+            raise EnvironmentProblem(
+                f"project {self.project} has no container for {name}: somebody else has removed it",
+                hint="in a project of yours, `docker compose up --detach` makes it anew",
+            )
+        return container
+
+    async def by_id(self, container: str) -> Container | None:
+        facts = await self.engine.get(f"/containers/{container}/json")
+        return Container(facts) if facts is not None else None
+
+    def _name(self, labels: Mapping[str, str], services: Collection[str]) -> str:
+        service, number = member_name(labels[_SERVICE_LABEL]), labels.get(_NUMBER_LABEL, "1")
+        numbered = f"{service}-{member_name(number)}"
+        is_replica = number != "1" or (numbered in self._members and numbered not in services)
+        return numbered if is_replica else service

@@ -1,0 +1,97 @@
+"""A project that this tool deploys: its binaries, its containers, a member made anew, and its end."""
+
+from __future__ import annotations
+
+import os
+import shutil
+from pathlib import Path
+from typing import Final
+
+from meshkit_chaos.environments.kinds.compose.containers import ProjectContainers
+from meshkit_chaos.environments.kinds.compose.engine import GONE
+from meshkit_chaos.environments.kinds.compose.notes import UndoNotes
+from meshkit_chaos.environments.kinds.compose.project import ComposeProject
+from meshkit_chaos.environments.kinds.compose.project_model import ServiceChanges
+from meshkit_chaos.environments.kinds.compose.resolving import binaries_in
+from meshkit_chaos.environments.kinds.compose.routes import EngineLocation
+from meshkit_chaos.environments.kinds.compose.teardown import remove_project
+from meshkit_chaos.environments.secrets import Secrets
+from meshkit_chaos.environments.state import EnvironmentState, MemberSpec, ports_of
+from meshkit_chaos.environments.templates import render
+from meshkit_chaos.journal.binaries import BinaryFacts
+from meshkit_chaos.native.placing import open_placed, place
+from meshkit_chaos.native.verify import host_platform
+
+QUIET_S: Final = 1.0
+"""How long the Engine may still be making what a Compose that was killed had asked for."""
+_ANYBODY_RUNS: Final = 0o555
+
+
+def refuse_changed_binary(spec: MemberSpec, state: EnvironmentState) -> None:
+    """Before a start. Raises EnvironmentProblem where the copy is no longer what was verified."""
+    if spec.binary:
+        os.close(open_placed(Path(spec.argv[0]), state.binaries[spec.binary], name=spec.binary))
+
+
+class ProjectDeployment:
+    """``folder``: that of its state. Every method but ``remove`` raises EnvironmentProblem."""
+
+    def __init__(self, state: EnvironmentState, folder: Path, containers: ProjectContainers, project: ComposeProject) -> None:
+        self._state, self._folder, self._containers, self._project = state, folder, containers, project
+        self._secrets = Secrets.of(state.description)
+        self._volumes = UndoNotes(folder / "volumes", frozenset[str])
+        self._compose_finished = False
+
+    def place_binaries(self) -> dict[str, BinaryFacts]:
+        """Copy and verify those that somebody runs."""
+        home, facts = Path(self._state.description.path).parent, {}
+        for name, spec in {spec.binary: spec for spec in self._state.members if spec.binary}.items():
+            binary, copy = self._state.description.binaries[name], Path(spec.argv[0])
+            facts[name] = place(
+                home / render(binary.path, spec.values),
+                copy,
+                name=name,
+                demand=binary.native,
+                wanted=binary.runtime or host_platform(),
+                digest=binary.digest,
+                sbom=home / binary.sbom if binary.sbom else None,
+            )
+            copy.chmod(_ANYBODY_RUNS)  # the container's user is not ours
+        return facts
+
+    async def up(self, location: EngineLocation, *, joining: str = "") -> None:
+        """All services, or only the member that is ``joining``. No port is ever opened to another machine."""
+        reveal = self._secrets.reveal
+        changes = {
+            spec.name: ServiceChanges(
+                argv=tuple(map(reveal, spec.argv)),
+                binary=spec.binary,
+                env={name: reveal(text) for name, text in (spec.env | (spec.joining if joining else {})).items()},
+                publish=() if location.direct or location.remote else tuple(ports_of(spec).values()),
+            )
+            for spec in self._state.members
+        }
+        self._compose_finished = False
+        await self._project.up(changes, only=joining)
+        self._compose_finished = True
+        mounted = frozenset[str]().union(*(one.anonymous_volumes for one in (await self._containers.all()).values()))
+        if anonymous := mounted - await self._project.external_volumes():
+            self._volumes.write(f"of-{joining}" if joining else "first", anonymous)
+
+    async def forget(self, member: str) -> None:
+        """Remove its container, and the project's volumes that nobody else has."""
+        found = await self._containers.all()
+        if (container := found.pop(member, None)) is None:
+            return
+        await self._containers.engine.remove_container(container.id)
+        for volume in container.volumes.difference(*(other.volumes for other in found.values())):
+            if volume.startswith(f"{self._containers.project}_"):
+                await self._containers.engine.call("DELETE", f"/volumes/{volume}", allow=GONE)
+
+    async def remove(self) -> tuple[str, ...]:
+        """What is left, in words."""
+        anonymous = frozenset[str]().union(*self._volumes.all().values())
+        quiet_s = 0 if self._compose_finished else QUIET_S
+        left = await remove_project(self._containers.engine, self._containers.project, anonymous=anonymous, quiet_s=quiet_s)
+        shutil.rmtree(binaries_in(self._folder), ignore_errors=True)
+        return left

@@ -1,0 +1,140 @@
+"""How a compose project is prepared, registered, opened and swept away, and what it needs of the Engine."""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+from collections.abc import Iterator, Mapping
+from contextlib import aclosing
+from pathlib import Path
+from typing import Final
+
+from meshkit_chaos.environments import permission
+from meshkit_chaos.environments.kinds.compose.containers import ProjectContainers
+from meshkit_chaos.environments.kinds.compose.deployment import QUIET_S
+from meshkit_chaos.environments.kinds.compose.engine import DockerEngine
+from meshkit_chaos.environments.kinds.compose.environment import ComposeEnvironment
+from meshkit_chaos.environments.kinds.compose.links import not_its_own
+from meshkit_chaos.environments.kinds.compose.logs import collect_from
+from meshkit_chaos.environments.kinds.compose.needs import fetch_helper, impossible_faults, link_faults, missing_in_kernel
+from meshkit_chaos.environments.kinds.compose.programs import current_engine
+from meshkit_chaos.environments.kinds.compose.project import ComposeProject
+from meshkit_chaos.environments.kinds.compose.project_model import services_of
+from meshkit_chaos.environments.kinds.compose.resolving import project_name, project_of, resolved
+from meshkit_chaos.environments.kinds.compose.routes import locate
+from meshkit_chaos.environments.kinds.compose.teardown import remove_project
+from meshkit_chaos.environments.kinds.driver import Driver, EnvironmentRequest, StandingEnvironment
+from meshkit_chaos.environments.processes import kill_all
+from meshkit_chaos.environments.secrets import Secrets
+from meshkit_chaos.environments.state import EnvironmentState, save_state
+from meshkit_chaos.errors import CannotRun, EnvironmentProblem
+from meshkit_chaos.journal.events import LogCollected, ProblemNoted
+from meshkit_chaos.plan import Plan
+from meshkit_chaos.scenario.environment import EnvironmentDescription
+from meshkit_chaos.scenario.kinds.compose.kind import settings_of
+from meshkit_chaos.scenario.kinds.compose.settings import HELPER_IMAGE
+
+
+def _say(line: str) -> None:
+    sys.stderr.write(f"{line} …\n")
+
+
+class ComposeDriver(Driver):
+    """A project is found by its name, which holds the marker; so it can be removed without any state."""
+
+    def __init__(self) -> None:
+        self._kernels: dict[tuple[str, str], Mapping[str, str]] = {}
+
+    def planned(self, request: EnvironmentRequest) -> StandingEnvironment:
+        try:
+            return asyncio.run(self.prepared(request))
+        except EnvironmentProblem as error:
+            raise CannotRun(error.message, hint=error.hint) from error
+
+    async def prepared(self, request: EnvironmentRequest) -> ComposeEnvironment:
+        """Read the compose files, refuse what cannot work, and get the images. Raises EnvironmentProblem."""
+        plan, image = request.plan, settings_of(request.description).helper_image
+        async with aclosing(DockerEngine(await current_engine())) as engine:
+            state = resolved(request, engine.variables)
+            if (await locate(engine)).remote and any(spec.binary for spec in state.members):
+                raise EnvironmentProblem(f"no binary can be mounted on {engine.name}", hint="let the service `build` it in")
+            project = ComposeProject(state)
+            model = await project.model()
+            services = services_of(model, [spec.name for spec in state.members])
+            if plan is not None and link_faults(plan):
+                modes = {name: model["services"][service].get("network_mode", "bridge") for name, service in services.items()}
+                reasons = [not_its_own(name, mode) for name, mode in modes.items() if mode != "bridge"]
+                if reasons := reasons or list(impossible_faults(plan, await self._kernel(engine, image))):
+                    raise EnvironmentProblem("; ".join(reasons))
+            elif plan is None and image != HELPER_IMAGE:
+                await fetch_helper(engine, image, _say)
+            await project.fetch_images(engine, _say)
+        shapes = plan is not None and bool(link_faults(plan))
+        return ComposeEnvironment(state, request.folder, may_run=request.may_run, project=project, shapes=shapes)
+
+    def register(self, request: EnvironmentRequest) -> EnvironmentState:
+        permission.refuse(use for use in permission.commands_of(request.description) if use.argv not in request.may_run)
+        Secrets.of(request.description).refuse_missing()
+        try:
+            state = asyncio.run(_found_running(request))
+        except EnvironmentProblem as error:
+            raise CannotRun(error.message, hint=error.hint) from error
+        save_state(request.folder, state)
+        return state
+
+    def open(self, state: EnvironmentState, folder: Path) -> StandingEnvironment:
+        return ComposeEnvironment(state, folder)
+
+    def halt(self, marker: str) -> None:
+        """A Compose that has outlived its runner would go on making containers."""
+        kill_all(marker, within_s=2.0)
+
+    async def sweep(self, description: EnvironmentDescription, *, marker: str, data: str) -> tuple[str, ...]:
+        async with aclosing(DockerEngine(await current_engine())) as engine:
+            return await remove_project(engine, project_name(marker), anonymous=(), quiet_s=QUIET_S)
+
+    async def collect_logs(self, environment: StandingEnvironment, into: Path) -> list[LogCollected | ProblemNoted]:
+        assert isinstance(environment, ComposeEnvironment)
+        return await collect_from(environment.containers, into, environment.secrets.redactor)
+
+    def lacking(self, plan: Plan) -> list[str]:
+        """``plan`` asks this too, and runs nothing that a document names: another helper image is tried by ``planned``."""
+
+        async def tried() -> list[str]:
+            async with aclosing(DockerEngine(await current_engine())) as engine:
+                return list(impossible_faults(plan, await self._kernel(engine, HELPER_IMAGE)))
+
+        if not link_faults(plan) or settings_of(plan.environment).helper_image != HELPER_IMAGE:
+            return []
+        try:
+            return asyncio.run(tried())
+        except EnvironmentProblem as error:
+            return ["; ".join(filter(None, (error.message, error.hint)))]
+
+    async def _kernel(self, engine: DockerEngine, image: str) -> Mapping[str, str]:
+        """What it lacks; tried once for all scenarios."""
+        if (engine.name, image) not in self._kernels:
+            await fetch_helper(engine, image, _say)
+            self._kernels[engine.name, image] = await missing_in_kernel(engine, image)
+        return self._kernels[engine.name, image]
+
+    def runner_needs(self, description: EnvironmentDescription) -> Iterator[str]:
+        if project := settings_of(description).project:
+            yield f"the project {project} does not run on a hosted machine: set DOCKER_HOST, or name a runner with --runs-on"
+
+
+async def _found_running(request: EnvironmentRequest) -> EnvironmentState:
+    """Raises EnvironmentProblem where a member has no container there."""
+    async with aclosing(DockerEngine(await current_engine())) as engine:
+        state = resolved(request, engine.variables)
+        names = [spec.name for spec in state.members]
+        found = await ProjectContainers(engine, project_of(state), names).all()
+        if missing := [name for name in names if name not in found]:
+            hint = f"it has: {', '.join(found)}" if found else "`docker compose ls` lists the projects"
+            raise EnvironmentProblem(f"project {project_of(state)} has no container for {', '.join(missing)}", hint=hint)
+        if (image := settings_of(request.description).helper_image) != HELPER_IMAGE:
+            await fetch_helper(engine, image, _say)
+    return state
+
+
+DRIVER: Final = ComposeDriver()

@@ -1,0 +1,323 @@
+"""Members as containers: of a project that is deployed for a run, or of one that already runs.
+
+All that is known of it lies in its state folder and in labels on the Engine, so a watchdog or ``recover`` can undo from another
+process, also after a reboot. An Engine that does not answer is a problem, never a state of the members.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Iterable
+from pathlib import Path
+from typing import Final
+
+import httpx2
+from msgspec import structs
+
+from meshkit_chaos.clock import SystemClock
+from meshkit_chaos.environments import permission
+from meshkit_chaos.environments.acts.layers import MemberActs
+from meshkit_chaos.environments.allowed_commands import Runner
+from meshkit_chaos.environments.checks import run_secretly
+from meshkit_chaos.environments.commands import Ended, Ledger, end_left_commands
+from meshkit_chaos.environments.draining import drain
+from meshkit_chaos.environments.kinds.compose.containers import Container, ProjectContainers
+from meshkit_chaos.environments.kinds.compose.deployment import ProjectDeployment, refuse_changed_binary
+from meshkit_chaos.environments.kinds.compose.engine import DockerEngine
+from meshkit_chaos.environments.kinds.compose.lifecycle import ContainerLifecycle
+from meshkit_chaos.environments.kinds.compose.links import ContainerLinks
+from meshkit_chaos.environments.kinds.compose.processor import CpuQuotas
+from meshkit_chaos.environments.kinds.compose.programs import variables_for
+from meshkit_chaos.environments.kinds.compose.project import ComposeProject
+from meshkit_chaos.environments.kinds.compose.project_model import BINARIES
+from meshkit_chaos.environments.kinds.compose.resolving import engine_of, project_of
+from meshkit_chaos.environments.kinds.compose.routes import ContainerRoutes
+from meshkit_chaos.environments.membership import Roster
+from meshkit_chaos.environments.permission import Allowed
+from meshkit_chaos.environments.processes import MARKER_VARIABLE
+from meshkit_chaos.environments.secrets import Secrets
+from meshkit_chaos.environments.state import EnvironmentState, MemberSpec, ports_of, save_state
+from meshkit_chaos.environments.templates import render
+from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.faults import (
+    CpuLimit,
+    Impose,
+    Join,
+    Kill,
+    Leave,
+    LeverCall,
+    Lift,
+    MemberState,
+    NamedLever,
+    Pause,
+    Resume,
+    Shape,
+    Start,
+    Stop,
+    Unshape,
+    lever_name,
+)
+from meshkit_chaos.journal.events import MemberUp
+from meshkit_chaos.network.clients import member_client
+from meshkit_chaos.plan import Capabilities, capabilities_of
+from meshkit_chaos.scenario.kinds.compose.kind import settings_of
+from meshkit_chaos.slo import Check, CheckResult, CommandCheck, Duration
+
+_ROLE_TIMEOUT: Final = Duration(10**9)
+
+
+class ComposeEnvironment:
+    """``folder`` is its state folder. ``project``: where the files were read already. ``shapes``: links will be shaped."""
+
+    data_folder = ""
+    same_boot = True
+
+    def __init__(
+        self,
+        state: EnvironmentState,
+        folder: Path,
+        *,
+        may_run: Allowed | None = None,
+        project: ComposeProject | None = None,
+        shapes: bool = False,
+    ) -> None:
+        description = state.description
+        self.state, self.marker, self.secrets = state, state.marker, Secrets.of(description)
+        self._folder, self._description, self._settings, self._shapes = folder, description, settings_of(description), shapes
+        self._may_run = permission.allowed(permission.commands_of(description)) if may_run is None else may_run
+        self._specs = {spec.name: spec for spec in state.members}
+        self._running_since: dict[str, int] = {}
+        self._server = ""
+
+        self.containers = containers = ProjectContainers(DockerEngine(engine_of(state)), project_of(state), self._specs)
+        self._routes = ContainerRoutes(containers, self._specs)
+        self._client = member_client(description.tls, Path(description.path).parent, connect=self._routes.connect)
+        self._deployment = ProjectDeployment(state, folder, containers, project or ComposeProject(state))
+        self._lifecycle = ContainerLifecycle(containers, ask=self.check, redactor=self.secrets.redactor)
+        ports = {spec.name: ports_of(spec) for spec in state.members}
+        self._links = ContainerLinks(containers, ports, folder=folder, image=self._settings.helper_image)
+        self._quotas = CpuQuotas(containers, folder)
+        self._acts = MemberActs(folder, description, dict, self)
+
+    def capabilities(self) -> Capabilities:
+        return capabilities_of(self._description)
+
+    async def deploy(self) -> tuple[MemberUp, ...]:
+        """Until every container of the project is healthy or has done its work, and every member is ready."""
+        if self._settings.project:
+            raise EnvironmentProblem(f"project {self._settings.project} is run by others: it is never deployed")
+        save_state(self._folder, self.state)
+        if binaries := self._deployment.place_binaries():
+            self.state = structs.replace(self.state, binaries=binaries)
+            save_state(self._folder, self.state)
+        await self._deployment.up(await self._routes.location())
+        if self._shapes:
+            await self._links.stand_by()
+        await _first_failure(map(self._until_ready, {*await self.containers.all(), *self._specs}))
+        return await self.members()
+
+    async def members(self) -> tuple[MemberUp, ...]:
+        await self._find_metric_server()
+        found = await self.containers.all()
+        return tuple(self._up_of(spec, found.get(name)) for name, spec in self._specs.items())
+
+    def _up_of(self, spec: MemberSpec, container: Container | None) -> MemberUp:
+        state = self._state_of(spec, container)
+        return MemberUp(
+            name=spec.name,
+            pid=0,
+            binary=spec.binary or (str(container.facts["Config"]["Image"]) if container else ""),
+            binary_digest=state.binary_digest,
+            configuration_digest=state.configuration_digest,
+            metrics=spec.metrics,
+            executable=self.state.binaries.get(spec.binary),
+            dependency=spec.dependency,
+        )
+
+    async def pull(self, call: LeverCall) -> None:
+        """Hand the call to the part that has this lever."""
+        spec = self._spec(call.member)
+        match call:
+            case Kill():
+                await self._lifecycle.kill(spec.name)
+            case Stop():
+                await self._stop(call)
+            case Pause():
+                await self._lifecycle.pause(spec.name)
+            case Resume():
+                await self._lifecycle.resume(spec.name)
+            case Start():
+                await self._start(spec)
+            case Shape() | Unshape():
+                await (self._links.shape(call) if isinstance(call, Shape) else self._links.unshape(call))
+            case Leave():
+                await (await self._roster(about=spec.name)).remove(spec.name)
+                await self._deployment.forget(spec.name)
+            case Join():
+                await self._join(spec)
+            case Impose() | Lift():
+                await self._change_condition(call, spec)
+
+    async def _stop(self, call: Stop) -> None:
+        if call.drain and (await self.containers.needed(call.member)).up:
+            await drain(call.member, self._description.drain, self.check)
+        await self._lifecycle.stop(call.member, self._description.stop_within)
+
+    async def _start(self, spec: MemberSpec, *, joining: bool = False) -> None:
+        self._running_since.pop(spec.name, None)
+        refuse_changed_binary(spec, self.state)
+        async with self._links.turn:
+            if joining:
+                await self._deployment.up(await self._routes.location(), joining=spec.name)
+            else:
+                await self._lifecycle.start(spec.name)
+            self._running_since[spec.name] = SystemClock().monotonic_ns()
+            await self._links.renew()
+        await self._until_ready(spec.name)
+
+    def running_since(self, member: str) -> int | None:
+        return self._running_since.get(member)
+
+    async def _until_ready(self, name: str) -> None:
+        ready = self._description.ready_of(name) if name in self._specs else None
+        check, within = (ready.check, ready.within) if ready is not None else (None, self._settings.within)
+        await self._lifecycle.until_ready(name, check, within, may_end=name not in self._specs)
+
+    async def _join(self, spec: MemberSpec) -> None:
+        """Forgotten before it is added: one that is listed can then be started as it is."""
+        roster = await self._roster(about=spec.name)
+        if not await roster.has(spec.name):
+            await self._deployment.forget(spec.name)
+            await roster.add(spec.name)
+        await self._start(spec, joining=await self.containers.find(spec.name) is None)
+
+    async def _roster(self, *, about: str = "") -> Roster:
+        up = [name for name, one in (await self.containers.all()).items() if name != about and one.up and not one.paused]
+        return Roster.of(self._description, self._specs, up=lambda: up, secrets=self.secrets, client=self._client)
+
+    async def _change_condition(self, call: Impose | Lift, spec: MemberSpec) -> None:
+        match call:
+            case Impose(condition=CpuLimit(share=share)):
+                await self._quotas.impose(spec.name, call.layer, share)
+            case Lift(condition="limit-cpu"):
+                await self._quotas.lift(spec.name, call.layer)
+            case Impose(condition=NamedLever()) | Lift(condition="named-lever"):
+                await self._acts.change(call, spec)
+            case _:
+                raise EnvironmentProblem(f"{lever_name(call)} is not possible on {spec.name}: it is a container")
+
+    async def observe(self) -> dict[str, MemberState]:
+        """A member whose container was removed is down."""
+        links = await self._links.in_force()
+        listed = await (await self._roster()).membership() if self._description.membership is not None else {}
+        found, seen = await self.containers.all(), {}
+        for name, spec in self._specs.items():
+            counts = links.get(name, {})
+            quotas = self._quotas.seen(name, found[name]) if name in found else {}
+            seen[name] = structs.replace(
+                self._state_of(spec, found.get(name)),
+                layers=tuple(sorted(counts)),
+                counts=counts,
+                membership=listed.get(name, ""),
+                conditions=quotas | await self._acts.seen(spec),
+            )
+        return seen
+
+    async def observe_each(self) -> dict[str, MemberState | EnvironmentProblem]:
+        try:
+            found = await self.containers.all()
+        except EnvironmentProblem as error:
+            return dict.fromkeys(self._specs, error)
+        return {name: self._state_of(spec, found.get(name)) for name, spec in self._specs.items()}
+
+    def _state_of(self, spec: MemberSpec, container: Container | None) -> MemberState:
+        """What it runs is its image, unless its program is a binary of the environment."""
+        if container is None or not container.up:
+            return MemberState(up=False, paused=False)
+        mounted = container.facts["Config"]["Entrypoint"] == [f"{BINARIES}/{spec.binary}"]
+        binary = self.state.binaries.get(spec.binary) if mounted else None
+        return MemberState(
+            up=True,
+            paused=container.paused,
+            identity=container.identity,
+            binary_digest=binary.digest if binary is not None else container.facts["Image"].removeprefix("sha256:"),
+            configuration_digest=container.configuration_digest(without=spec.joining),
+        )
+
+    async def holders(self, role: str) -> frozenset[str]:
+        check = self._description.roles.get(role)
+        if check is None:
+            raise EnvironmentProblem(f"environment {self._description.name} knows no role {role!r}")
+        names = [member.name for member in self._description.members]
+        results = await asyncio.gather(*(self.check(name, check, _ROLE_TIMEOUT) for name in names))
+        return frozenset(name for name, result in zip(names, results, strict=True) if result.ok)
+
+    async def check(self, member: str, check: Check, timeout: Duration) -> CheckResult:  # noqa: ASYNC109  # part of the check
+        """From this machine, which no link policy touches."""
+        values = self._spec(member).values
+        if isinstance(check, CommandCheck):
+            try:
+                values = await self._routes.for_command(check.argv, values)
+            except EnvironmentProblem as error:
+                return CheckResult(False, error.message)
+        return await run_secretly(
+            check,
+            values=values,
+            secrets=self.secrets,
+            may_run=self._may_run,
+            client=self._client,
+            timeout=timeout,
+            marker=self.marker,
+            reach=self._routes,
+        )
+
+    async def operate(self, member: str, argv: tuple[str, ...], *, what: str, within: Duration, undoes: bool) -> Ended:
+        runner = Runner.beside(self._description.path, secrets=self.secrets, may_run=self._may_run)
+        values = await self._routes.for_command(argv, self._spec(member).values)
+        env = variables_for(engine_of(self.state)) | {MARKER_VARIABLE: self.marker}
+        ledger = Ledger(folder=self._folder, must=not undoes)
+        return await runner.run(argv, what=what, values=values, env=env, within=within, ledger=ledger)
+
+    def allow(self, more: Allowed) -> None:
+        self._may_run |= more
+
+    def scrape_targets(self) -> dict[str, str]:
+        return {name: spec.metrics for name, spec in self._specs.items() if spec.metrics}
+
+    def client(self) -> httpx2.AsyncClient:
+        return self._client
+
+    async def _find_metric_server(self) -> None:
+        if self._description.metrics is not None and (server := self._description.metrics.external) is not None:
+            self._server = await self._routes.for_url(render(server.access.url, self.state.members[0].values))
+
+    def metric_server_url(self) -> str:
+        return self._server
+
+    async def quiesce(self) -> tuple[str, ...]:
+        return await end_left_commands(self._folder)
+
+    async def teardown(self) -> tuple[str, ...]:
+        """Of a project that others run, nothing is removed."""
+        return (*await self.quiesce(), *(() if self._settings.project else await self._deployment.remove()))
+
+    async def close(self) -> None:
+        await self._quotas.close()
+        await self._client.aclose()
+        await self.containers.engine.aclose()
+
+    def _spec(self, member: str) -> MemberSpec:
+        if member not in self._specs:
+            raise EnvironmentProblem(f"there is no member {member!r} in environment {self._description.name}")
+        return self._specs[member]
+
+
+async def _first_failure(work: Iterable[Awaitable[None]]) -> None:
+    """Do all at once; the first that fails ends the others."""
+    tasks = [asyncio.ensure_future(one) for one in work]
+    try:
+        await asyncio.gather(*tasks)
+    finally:
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)

@@ -1,0 +1,89 @@
+"""Helper containers: each joins one member's network namespace with ``NET_ADMIN`` alone, and runs ``nft`` and ``tc`` there.
+
+A helper stays and takes requests on its standard input, which costs milliseconds where starting a container costs hundreds.
+When its time is over, or it is stopped, it takes its rules back, and the Engine removes it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+import re
+import uuid
+from collections.abc import Collection
+from http import HTTPStatus
+from pathlib import Path
+from typing import Final
+
+from meshkit_chaos.environments.kinds.compose.containers import Container
+from meshkit_chaos.environments.kinds.compose.engine import DockerEngine, unframed
+from meshkit_chaos.errors import EnvironmentProblem
+
+HELPER_LABEL: Final = "meshkit-chaos.helper-of"
+RECIPE: Final = Path(__file__).with_name("helper_image")
+_SCRIPT: Final = Path(__file__).with_name("helper.sh")
+_ANSWER_WITHIN_S: Final = 20
+
+
+def helper_name(member: Container) -> str:
+    """A member that is started again has a new network namespace, and needs a new helper."""
+    return f"meshkit-chaos-helper-{hashlib.sha256(member.identity.encode()).hexdigest()[:16]}"
+
+
+class LinkHelpers:
+    """Those of one project. Every method raises EnvironmentProblem."""
+
+    def __init__(self, engine: DockerEngine, project: str, image: str) -> None:
+        self._engine, self._project, self._image = engine, project, image
+
+    async def listed(self) -> dict[str, bool]:
+        """By name, whether each one runs."""
+        found = await self._engine.labelled("containers", f"{HELPER_LABEL}={self._project}")
+        return {one["Names"][0].lstrip("/"): one["State"] == "running" for one in found if one["Names"]}
+
+    async def start(self, name: str, *, network: str, lasting_s: int) -> None:
+        """``network``: as for ``docker run --network``. What is left of an earlier helper of that name is removed."""
+        body = {
+            "Image": self._image,
+            "Entrypoint": ["sh", "-c", _SCRIPT.read_text(encoding="utf-8"), "helper", str(lasting_s)],
+            "User": "0",
+            "OpenStdin": True,
+            "Labels": {HELPER_LABEL: self._project},
+            "HostConfig": {
+                "NetworkMode": network,
+                "CapDrop": ["ALL"],
+                "CapAdd": ["NET_ADMIN"],
+                "SecurityOpt": ["no-new-privileges"],
+                "ReadonlyRootfs": True,
+                "AutoRemove": True,
+                "LogConfig": {"Type": "none"},
+            },
+        }
+        if (await self._engine.call("POST", "/containers/create", body=body, allow=[HTTPStatus.CONFLICT], name=name)).is_error:
+            await self._engine.remove_container(name)
+            await self._engine.call("POST", "/containers/create", body=body, name=name)
+        await self._engine.call("POST", f"/containers/{name}/start")
+
+    async def run(self, name: str, line: str) -> str:
+        """What a line of shell prints there. Others may be asking too: the answer is found by the request's own word."""
+        request = uuid.uuid4().hex
+        answer = re.compile(f"{request} begins\n(.*){request} ends with ([0-9]+)\n", re.DOTALL)
+        received = b""
+        try:
+            async with asyncio.timeout(_ANSWER_WITHIN_S), self._engine.attached(name) as stream:
+                await stream.write(f"{request} {line}\n".encode())
+                while (found := answer.search(unframed(received).decode(errors="replace"))) is None:
+                    if not (piece := await stream.read(2**16)):
+                        raise EnvironmentProblem(f"the container {name} ended before it answered")
+                    received += piece
+        except TimeoutError:
+            raise EnvironmentProblem(f"the container {name} did not answer within {_ANSWER_WITHIN_S} s") from None
+        if found[2] != "0":
+            lines = found[1].splitlines() or ["nothing"]
+            said = next((line for line in lines if "Error" in line), lines[-1])  # nft goes on to quote all of its input
+            raise EnvironmentProblem(f"the helper ({self._image}) says: {said[:200]}")
+        return found[1]
+
+    async def remove(self, *, but: Collection[str] = ()) -> None:
+        """At once: rules that they still have stay."""
+        await asyncio.gather(*(self._engine.remove_container(name) for name in await self.listed() if name not in but))

@@ -1,0 +1,236 @@
+"""Link policies as nftables tables and queues in each member's network namespace, and what those count. Pure.
+
+Packets are dropped where they arrive: a sender whose own kernel drops them is told so, as no real network would. They are
+queued (delay, rate …) where they leave. Every rule applies to a set of addresses that the kernel empties at the layer's
+deadline, so a fault ends even where its helper was killed. Nothing that people wrote gets into a rule: only numbers, addresses
+and digests do.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import ipaddress
+import json
+import math
+import random
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Final
+
+from msgspec import Struct, structs
+
+from meshkit_chaos.faults import LinkPolicy, Shape
+from meshkit_chaos.network.netem import queue_of
+from meshkit_chaos.network.netem_plan import Netem, settings
+
+_PREFIX: Final = "meshkit_chaos_"
+_HANDLE: Final = "c4a0"
+_RESOLVER: Final = "127.0.0.11"
+"""Docker's name server, inside each container's own namespace."""
+_FAMILIES: Final = {4: "ip", 6: "ip6"}
+_MILLION: Final = 10**6
+_BURSTS: Final = 100
+_UNLIMITED: Final = 32 * 10**9
+_ARRIVING: Final = "prerouting"
+_LEAVING: Final = "postrouting"
+
+
+class LinkLayer(Struct, frozen=True):
+    """A lever call, and when it ends by itself, in nanoseconds of the wall clock."""
+
+    call: Shape
+    until: int
+
+    @property
+    def key(self) -> str:
+        return layer_key(self.call.member, self.call.layer)
+
+
+def layer_key(member: str, layer: str) -> str:
+    return _digest((member, layer))
+
+
+def _digest(value: object) -> str:
+    return hashlib.sha256(repr(value).encode()).hexdigest()[:12]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LinkEnd:
+    """A member as others reach it."""
+
+    addresses: tuple[str, ...]
+    ports: Mapping[str, int]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class NftTable:
+    """One layer's part of one link. ``rules`` are for packets whose ``side`` (saddr, daddr) is among the addresses."""
+
+    layer: LinkLayer
+    hook: str
+    side: str
+    addresses: tuple[str, ...]
+    rules: tuple[str, ...]
+    queue: int = 0
+
+    @property
+    def name(self) -> str:
+        """Tells all that is in it: a table that is there under this name need not be touched, and goes on counting."""
+        return f"{_PREFIX}{self.layer.key}_{_digest((self.layer, self.hook, self.addresses, self.rules))}"
+
+    def text(self, now: int) -> str:
+        """For ``nft``, on one line."""
+        seconds, ms = divmod(max(1, (self.layer.until - now) // _MILLION), 1000)
+        sets, rules = "", ""
+        for version, family in _FAMILIES.items():
+            if own := [address for address in self.addresses if ipaddress.ip_address(address).version == version]:
+                elements = ", ".join(f"{address} timeout {seconds}s{ms}ms" for address in own)
+                sets += f"set peers{version} {{ type ipv{version}_addr; flags timeout; elements = {{ {elements} }}; }}; "
+                rules += "".join(f"{family} {self.side} @peers{version} {rule}; " for rule in self.rules)
+        chain = f"chain packets {{ type filter hook {self.hook} priority -300; {rules}}}"
+        return f"table inet {self.name} {{ counter seen {{ }}; counter dropped {{ }}; {sets}{chain}; }}"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class WantedRules:
+    """All that one member's namespace should have. ``queues``: by the number of their class."""
+
+    tables: tuple[NftTable, ...]
+    queues: Mapping[int, Netem]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FoundRules:
+    """All of ours that it has. ``tables``: their counters; ``queues``: how often each held a packet back, or dropped one."""
+
+    tables: Mapping[str, Mapping[str, int]] = field(default_factory=dict)
+    queues: Mapping[int, tuple[int, int]] = field(default_factory=dict)
+    has_root: bool = False
+
+    def has(self, table: NftTable) -> bool:
+        return table.name in self.tables and (not table.queue or table.queue in self.queues)
+
+
+def key_of_table(name: str) -> str:
+    """Of the layer that it belongs to."""
+    return name.removeprefix(_PREFIX).partition("_")[0]
+
+
+def queueing(*policies: LinkPolicy) -> Netem | None:
+    """What a queue must do for these policies together; None where dropping is all."""
+    combined = structs.replace(settings([structs.replace(one, only="all", port="") for one in policies])["all"], loss=0.0)
+    return combined if combined != Netem() else None
+
+
+def needs_netem(queue: Netem) -> bool:
+    """A rate alone is htb's work."""
+    return queue != Netem(rate=queue.rate)
+
+
+def wanted_rules(member: str, layers: Sequence[LinkLayer], ends: Mapping[str, LinkEnd]) -> WantedRules:
+    """``ends``: the members that are up."""
+    tables = [table for layer in layers for table in _dropping(member, layer, ends)]
+    queues: dict[int, Netem] = {}
+    queued = [layer for layer in layers if layer.call.member == member and queueing(layer.call.policy)]
+    for receiver, end in ends.items():
+        own = [layer for layer in queued if receiver in layer.call.towards]
+        if not own or (queue := queueing(*(layer.call.policy for layer in own))) is None:
+            continue
+        # Each link has a rate to itself. Other queues are shared: newer kernels allow only one that duplicates.
+        number = 1 + int(_digest((queue, receiver if queue.rate else "")), 16) % 0x7FFF
+        while number in queues and (queue.rate or queues[number] != queue):
+            number += 1
+        queues[number] = queue
+        for layer in own:
+            action = f'counter name seen meta priority set "{_HANDLE}:{number:x}"'
+            rules = tuple(f"{packets} {action}" for packets in _packets(layer.call, receiver, ends))
+            tables.append(
+                NftTable(layer=layer, hook=_LEAVING, side="daddr", addresses=end.addresses, rules=rules, queue=number)
+            )
+    return WantedRules(tables=tuple(tables), queues=queues)
+
+
+def _dropping(member: str, layer: LinkLayer, ends: Mapping[str, LinkEnd]) -> Iterator[NftTable]:
+    call, policy = layer.call, layer.call.policy
+    share = _MILLION if policy.cut else round(policy.loss.value * _MILLION)
+    if not share or call.member not in ends:
+        return
+    some = f"numgen random mod {_MILLION} < {share}" if policy.loss_burst == 1 else ""
+    action = f"counter name seen {(some or _bursts(policy)) if share < _MILLION else ''} counter name dropped drop"
+    if member in call.towards:
+        rules = tuple(f"{packets} {action}" for packets in _packets(call, member, ends))
+        yield NftTable(layer=layer, hook=_ARRIVING, side="saddr", addresses=ends[call.member].addresses, rules=rules)
+    if policy.only == "dns" and member in policy.port_of and member in (call.member, *call.towards):
+        yield NftTable(layer=layer, hook=_ARRIVING, side="daddr", addresses=(_RESOLVER,), rules=(action,))
+
+
+def _bursts(policy: LinkPolicy) -> str:
+    """A rule has no memory for Gilbert's model, but it can count: the seed draws which packets of a long cycle are lost."""
+    draw, loss = random.Random(policy.seed), policy.loss.value  # noqa: S311  # no secret
+
+    def lengths(mean: float) -> list[int]:
+        """Evenly from a geometric distribution, so that few of them have its mean already."""
+        stay = math.log(max(1 - 1 / mean, 1e-9))
+        return draw.sample([math.ceil(math.log((rank + 0.5) / _BURSTS) / stay) for rank in range(_BURSTS)], _BURSTS)
+
+    at, lost = 0, []
+    for gap, burst in zip(lengths(policy.loss_burst * (1 - loss) / loss), lengths(policy.loss_burst), strict=True):
+        lost.append(f"{at + gap}-{at + gap + burst - 1}" if burst > 1 else str(at + gap))
+        at += gap + burst
+    return f"numgen inc mod {at} {{ {', '.join(lost)} }}"
+
+
+def _packets(call: Shape, receiver: str, ends: Mapping[str, LinkEnd]) -> list[str]:
+    """Which packets of a link a policy is for, one condition a rule."""
+    policy = call.policy
+    match policy.only:
+        case "all":
+            return [""]
+        case "udp" | "tcp":
+            return [f"meta l4proto {17 if policy.only == 'udp' else 6}"]
+        case "dns":
+            ports = {"sport": 53, "dport": 53}
+        case "port":
+            sides = {"sport": call.member, "dport": receiver}
+            ports = {side: ends[member].ports[policy.port] for side, member in sides.items() if member in policy.port_of}
+    return [f"meta l4proto {{ 6, 17 }} th {side} {number}" for side, number in ports.items()]
+
+
+def changes(found: FoundRules, wanted: WantedRules, now: int) -> list[str]:
+    """The helper's commands that lead from one to the other. All tables change in one transaction."""
+    commands = []
+    if found.queues.keys() != wanted.queues.keys() or found.has_root != bool(wanted.queues):
+        commands.append("remove_queues")
+        if wanted.queues:
+            lines = [f"tc qdisc add dev $device root handle {_HANDLE}: htb"]
+            lines += [line for number, queue in wanted.queues.items() for line in _queue(number, queue)]
+            commands.append(f"(for device in $(devices); do {' && '.join(lines)} || exit; done)")
+    tables = {table.name: table for table in wanted.tables}
+    script = [f"delete table inet {name}" for name in found.tables if name not in tables]
+    script += [table.text(now) for name, table in tables.items() if name not in found.tables]
+    return [*commands, f"echo '{'; '.join(script)}' | nft --file -"] if script else commands
+
+
+def _queue(number: int, queue: Netem) -> Iterator[str]:
+    rate, name = queue.rate or _UNLIMITED, f"{_HANDLE}:{number:x}"
+    burst = max(1600, rate // 8 // 250)  # a packet, or what passes in one tick of the kernel
+    htb = f"htb rate {rate}bit burst {burst} cburst {burst} quantum 1514"
+    yield f"tc class add dev $device parent {_HANDLE}: classid {name} {htb}"
+    shares = {"duplicate": queue.duplicate, "reorder": queue.reorder, "corrupt": queue.corrupt}
+    netem = f"netem delay {queue.delay_us}us {queue.jitter_us}us"
+    netem += "".join(f" {what} {share:.4%}" for what, share in shares.items() if share)
+    yield f"tc qdisc add dev $device parent {name} {netem if needs_netem(queue) else 'pfifo'} limit {queue_of(queue)}"
+
+
+def found_rules(shown: str) -> FoundRules:
+    """Read what the helper's ``show`` prints: a line of JSON by ``nft``, then the words of ``tc``."""
+    tables: dict[str, dict[str, int]] = {}
+    for entry in json.JSONDecoder().raw_decode(shown, shown.index('{"nftables"'))[0]["nftables"]:
+        if (counter := entry.get("counter")) and re.fullmatch(f"{_PREFIX}[0-9a-f_]+", counter["table"]):
+            tables.setdefault(counter["table"], {})[counter["name"]] = counter["packets"]
+    queues: dict[int, tuple[int, int]] = {}
+    for number, dropped, held in re.findall(rf"class htb {_HANDLE}:(\w+) .*\n.*dropped (\d+), overlimits (\d+)", shown):
+        before = queues.get(int(number, 16), (0, 0))  # on another device
+        queues[int(number, 16)] = (before[0] + int(held), before[1] + int(dropped))
+    return FoundRules(tables=tables, queues=queues, has_root=f"qdisc htb {_HANDLE}:" in shown)

@@ -1,0 +1,79 @@
+"""Bring each container's output, events and ``inspect`` into the record: bounded, and without secrets."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from datetime import datetime
+from pathlib import Path
+from typing import Final
+
+from meshkit_chaos.environments.kinds.compose.containers import Container, ProjectContainers
+from meshkit_chaos.environments.kinds.compose.engine import DockerEngine, unframed
+from meshkit_chaos.environments.logs import LOGS
+from meshkit_chaos.environments.processes import log_name
+from meshkit_chaos.environments.secrets import Redactor
+from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.journal.events import LogCollected, ProblemNoted
+
+_MOST_LINES: Final = 20_000
+_MOST_BYTES: Final = 5 * 1024 * 1024
+_WITHIN_S: Final = 3
+_EVENTS: Final = ("create", "start", "kill", "die", "oom", "stop", "restart", "pause", "unpause", "update", "health_status")
+
+
+async def _output(engine: DockerEngine, container: Container, lines: int) -> bytes:
+    answer = await engine.call("GET", f"{container.path}/logs", stdout=1, stderr=1, tail=lines)
+    return answer.content if container.facts["Config"].get("Tty") else unframed(answer.content)
+
+
+async def last_words(engine: DockerEngine, container: Container, redactor: Redactor) -> str:
+    """For the hint of an error; empty where they cannot be read."""
+    try:
+        lines = redactor.data(await _output(engine, container, 20)).decode(errors="replace").strip().splitlines()
+    except EnvironmentProblem:
+        return ""
+    return f"its last words: {lines[-1][:300]}" if lines else "it wrote nothing"
+
+
+async def collect_from(containers: ProjectContainers, into: Path, redactor: Redactor) -> list[LogCollected | ProblemNoted]:
+    """Write them to ``into/NAME/``. What cannot be had soon is said, not raised: a teardown is waiting."""
+    engine = containers.engine
+    facts: list[LogCollected | ProblemNoted] = []
+
+    def keep(name: str, file: str, data: bytes) -> None:
+        kept = redactor.data(data)[-_MOST_BYTES:]
+        (into / name).mkdir(parents=True, exist_ok=True)
+        (into / name / file).write_bytes(kept)
+        cut = len(kept) == _MOST_BYTES or kept.count(b"\n") >= _MOST_LINES
+        facts.append(LogCollected(member=name, path=f"{LOGS}/{name}/{file}", bytes=len(kept), truncated=cut))
+
+    async def collect(name: str, container: Container, now: str) -> None:
+        filters = json.dumps({"container": [container.id], "event": _EVENTS})
+        try:
+            keep(name, "inspect.json", _inspected(container))
+            keep(name, "events.jsonl", (await engine.call("GET", "/events", since=1, until=now, filters=filters)).content)
+            keep(name, log_name(name), await _output(engine, container, _MOST_LINES))
+        except (EnvironmentProblem, OSError) as error:
+            facts.append(ProblemNoted(where=f"logs of {name}", message=str(error)))
+
+    try:
+        async with asyncio.timeout(_WITHIN_S):
+            now = await _time_of(engine)
+            await asyncio.gather(*(collect(name, container, now) for name, container in (await containers.all()).items()))
+    except (EnvironmentProblem, TimeoutError) as error:
+        facts.append(ProblemNoted(where="logs", message=str(error) or f"not all could be read within {_WITHIN_S} s"))
+    return facts
+
+
+async def _time_of(engine: DockerEngine) -> str:
+    """Its own, as it would wait for the events of a time that is still to come."""
+    return f"{datetime.fromisoformat((await engine.get('/info'))['SystemTime']).timestamp():.6f}"
+
+
+def _inspected(container: Container) -> bytes:
+    """Without the values of variables and without arguments: compose files hold passwords there that no document names."""
+    config = {key: value for key, value in container.facts["Config"].items() if key not in {"Cmd", "Entrypoint", "Healthcheck"}}
+    config["Env"] = [entry.partition("=")[0] for entry in config["Env"] or ()]
+    facts = {key: value for key, value in container.facts.items() if key != "Args"}
+    return json.dumps(facts | {"Config": config}, indent=2).encode()

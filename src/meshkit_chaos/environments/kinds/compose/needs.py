@@ -1,0 +1,72 @@
+"""What shaping links needs of an Engine: the helper's image, and a kernel with nftables, htb and netem."""
+
+from __future__ import annotations
+
+import uuid
+from collections.abc import Callable, Iterator, Mapping
+from typing import Final
+
+from meshkit_chaos.environments.kinds.compose.engine import DockerEngine
+from meshkit_chaos.environments.kinds.compose.link_helpers import RECIPE, LinkHelpers
+from meshkit_chaos.environments.kinds.compose.programs import output_of, variables_for
+from meshkit_chaos.environments.kinds.compose.project import IMAGE_WITHIN_S
+from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.faults import CATALOGUE
+from meshkit_chaos.plan import InjectNode, Plan
+from meshkit_chaos.scenario.kinds.compose.settings import HELPER_IMAGE
+
+_TRIALS: Final = {
+    "nftables": "nft add table inet trial",
+    "htb": "tc qdisc replace dev lo root handle 1: htb",
+    "netem": "tc qdisc replace dev lo root handle 2: netem",
+}
+QUEUES_OF: Final = {"bandwidth": ("htb",)} | dict.fromkeys(
+    ("latency", "duplication", "reordering", "corruption"), ("htb", "netem")
+)
+"""What faults need besides nftables."""
+_TRIAL_S: Final = 20
+_NO_PROJECT: Final = "-"
+
+
+def link_faults(plan: Plan) -> list[str]:
+    faults = dict.fromkeys(node.step.fault for node in plan.nodes if isinstance(node, InjectNode))
+    return [fault for fault in faults if "shape" in CATALOGUE[fault].pulls]
+
+
+def impossible_faults(plan: Plan, missing: Mapping[str, str]) -> Iterator[str]:
+    """Each with the reason. ``missing``: as ``missing_in_kernel`` gives it."""
+    for fault in link_faults(plan):
+        if part := next((part for part in ("nftables", *QUEUES_OF.get(fault, ())) if part in missing), None):
+            yield f"the fault {fault} needs {part} in the kernel of the Docker Engine, and {missing[part]}"
+
+
+async def fetch_helper(engine: DockerEngine, image: str, say: Callable[[str], None]) -> None:
+    """Build the default image, or pull another one, unless it is there. Raises EnvironmentProblem."""
+    if await engine.get(f"/images/{image}/json") is not None:
+        return
+    doing, words = (
+        ("building", ("build", f"--tag={image}", str(RECIPE))) if image == HELPER_IMAGE else ("pulling", ("pull", "--", image))
+    )
+    say(f"{doing} {image}, which shapes links")
+    try:
+        await output_of(
+            ("docker", *words), what=f"{doing} {image}", env=variables_for(engine.variables), within_s=IMAGE_WITHIN_S
+        )
+    except EnvironmentProblem as error:
+        raise EnvironmentProblem(error.message, hint="name an image with sh, nft and tc in compose.helper_image") from error
+
+
+async def missing_in_kernel(engine: DockerEngine, image: str) -> dict[str, str]:
+    """What fails in a helper without any network, and its words. Raises EnvironmentProblem."""
+    helpers, name = LinkHelpers(engine, _NO_PROJECT, image), f"meshkit-chaos-trial-{uuid.uuid4().hex[:16]}"
+    missing = {}
+    try:
+        await helpers.start(name, network="none", lasting_s=_TRIAL_S)
+        for part, line in _TRIALS.items():
+            try:
+                await helpers.run(name, line)
+            except EnvironmentProblem as error:
+                missing[part] = error.message
+    finally:
+        await engine.remove_container(name)
+    return missing

@@ -1,0 +1,38 @@
+"""What is about to be done to containers, written down first so that another process can undo it. One file a note."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Generic, TypeVar
+
+import msgspec
+
+from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.journal.durable import make_folders, write_durably
+from meshkit_chaos.slo.codec import decode, encode
+
+T = TypeVar("T")
+
+
+class UndoNotes(Generic[T]):
+    """Forgetting one needs no space on the disk. Reading and writing raise EnvironmentProblem."""
+
+    def __init__(self, folder: Path, of: type[T]) -> None:
+        self._folder, self._type = folder, of
+
+    def all(self) -> dict[str, T]:
+        try:
+            return {path.stem: decode(path.read_bytes(), self._type) for path in sorted(self._folder.glob("*.json"))}
+        except (OSError, msgspec.MsgspecError) as error:
+            raise EnvironmentProblem(f"the notes in {self._folder} cannot be read: {error}") from error
+
+    def write(self, key: str, note: T) -> None:
+        try:
+            make_folders(self._folder, mode=0o700)
+            write_durably(self._folder / f"{key}.json", encode(note))
+        except OSError as error:
+            said = f"what is to be undone cannot be written down: {error.strerror}"
+            raise EnvironmentProblem(said, hint=f"make room in {self._folder}") from error
+
+    def forget(self, key: str) -> None:
+        (self._folder / f"{key}.json").unlink(missing_ok=True)

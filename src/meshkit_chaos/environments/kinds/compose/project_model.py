@@ -1,0 +1,129 @@
+"""The user's project, as ``compose config`` prints it, turned into one that belongs to a single run. Pure.
+
+Whatever two runs would fight over is taken out: names of containers, networks and volumes, and port numbers on the host.
+Each replica that is a member becomes a service, so that it has a name in the network and can have settings of its own.
+Refuses members for which there is no service.
+"""
+
+from __future__ import annotations
+
+import copy
+import hashlib
+import json
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass, field
+from typing import Any, Final
+
+from meshkit_chaos.environments.kinds.compose.containers import member_name
+from meshkit_chaos.errors import EnvironmentProblem
+
+BINARIES: Final = "/meshkit-chaos"
+"""Where a binary of the environment is mounted, under its name."""
+Model = dict[str, Any]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ServiceChanges:
+    """What the document says of a member beyond its service. ``binary``: which one its program is, if any."""
+
+    argv: tuple[str, ...] = ()
+    binary: str = ""
+    env: Mapping[str, str] = field(default_factory=dict)
+    publish: tuple[int, ...] = ()
+
+
+def services_of(model: Model, members: Collection[str]) -> dict[str, str]:
+    """Member → the user's service that it is, or is a replica of."""
+    known = {member_name(service): service for service in model.get("services") or {}}
+    found = {}
+    for member in members:
+        stem, _, number = member.rpartition("-")
+        if member in known:
+            found[member] = known[member]
+            if (count := _replicas(model["services"][known[member]])) != 1:
+                hint = f"write members: {{service: {member}, replicas: {count or 3}}}"
+                raise EnvironmentProblem(f"the service {member} has {count} replicas, and is named as one member", hint=hint)
+        elif number.isdecimal() and stem in known and stem not in members and f"{stem}-1" in members:
+            found[member] = known[stem]
+        else:
+            hint = f"there are: {', '.join(known) or 'none'}; a service with `profiles` needs one of them in compose.profiles"
+            raise EnvironmentProblem(f"the compose files have no service for {member}", hint=hint)
+    return found
+
+
+def _replicas(service: Model) -> int:
+    return int(service.get("scale", (service.get("deploy") or {}).get("replicas", 1)))
+
+
+def own_service(member: str, service: str) -> str:
+    """A member's service in the run's project. The first replica keeps the name, for whatever refers to it."""
+    return service if member in {member_name(service), f"{member_name(service)}-1"} else member
+
+
+def with_named_images(model: Model) -> Model:
+    """Compose names what it builds after the project, which would leave an image behind for every run."""
+    model = copy.deepcopy(model)
+    for name, service in model["services"].items():
+        service.pop("profiles", None)  # only those that were asked for are left
+        if "build" in service and "image" not in service:
+            recipe = hashlib.sha256(json.dumps(service["build"], sort_keys=True).encode()).hexdigest()[:12]
+            service["image"] = f"meshkit-chaos-{member_name(name)}:{recipe}"
+    return model
+
+
+def isolated(model: Model, project: str, members: Mapping[str, ServiceChanges]) -> Model:
+    """The project to deploy. Its images must be there: nothing is built or pulled while a run's time goes by."""
+    model = with_named_images(model) | {"name": project}
+    for section in ("networks", "volumes"):
+        for name, found in (model.get(section) or {}).items():
+            if not found.get("external"):
+                found["name"] = f"{project}_{name}"
+    services = model["services"]
+    for service in services.values():
+        service.pop("build", None)
+        service["pull_policy"] = "never"
+        if "container_name" in service:
+            _also_called(service, service.pop("container_name"))
+        for port in service.get("ports") or ():
+            port.pop("published", None)
+    origins = services_of(model, members)
+    services |= {
+        own_service(member, origin): _of_member(services[origin], (member, origin), members[member])
+        for member, origin in origins.items()
+    }
+    for service in services.values():
+        needs = service.get("depends_on") or {}
+        needs |= {own_service(member, origin): needs[origin] for member, origin in origins.items() if origin in needs}
+    return model
+
+
+def _of_member(service: Model, names: tuple[str, ...], changes: ServiceChanges) -> Model:
+    service = copy.deepcopy(service)
+    service.pop("scale", None)
+    (service.get("deploy") or {}).pop("replicas", None)
+    _also_called(service, *names)
+    service["environment"] = (service.get("environment") or {}) | {name: _literal(text) for name, text in changes.env.items()}
+    if changes.argv:
+        program, *arguments = map(_literal, changes.argv)
+        inside = f"{BINARIES}/{changes.binary}"
+        service["entrypoint"] = [inside if changes.binary else program]
+        service["command"] = arguments or service.get("command")
+        if changes.binary:
+            service.setdefault("volumes", []).append({"type": "bind", "source": program, "target": inside, "read_only": True})
+    if service.get("network_mode", "bridge") == "bridge":
+        ports = service.setdefault("ports", [])
+        there = {port["target"] for port in ports if port.get("protocol", "tcp") == "tcp"}
+        ports += [{"target": port, "host_ip": "127.0.0.1", "protocol": "tcp"} for port in changes.publish if port not in there]
+    return service
+
+
+def _also_called(service: Model, *names: str) -> None:
+    networks = service.get("networks") or {}
+    for network, given in networks.items():
+        settings = given or {}
+        networks[network] = settings | {"aliases": sorted({*settings.get("aliases", ()), *names})}
+
+
+def _literal(text: str) -> str:
+    """Compose fills in variables once more when it reads the project."""
+    return text.replace("$", "$$")

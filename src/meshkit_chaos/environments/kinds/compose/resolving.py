@@ -1,0 +1,93 @@
+"""The description of a compose project → its state, with every template filled in but those of secrets. Asks nobody."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Final
+
+from msgspec import structs
+
+from meshkit_chaos.clock import boot_id
+from meshkit_chaos.environments.kinds.driver import EnvironmentRequest
+from meshkit_chaos.environments.resolving import document_values, joined_values, with_variables
+from meshkit_chaos.environments.secrets import anchored
+from meshkit_chaos.environments.state import EnvironmentState, MemberSpec
+from meshkit_chaos.environments.templates import render
+from meshkit_chaos.scenario.environment import (
+    ClientDescription,
+    Described,
+    EnvironmentDescription,
+    MemberDescription,
+    binary_of,
+)
+from meshkit_chaos.scenario.kinds.compose.kind import settings_of
+from meshkit_chaos.scenario.reachable import places_of
+
+_ENGINE: Final = "engine."
+"""Before the names of the variables that chose the Engine, among every member's values."""
+
+
+def engine_of(state: EnvironmentState) -> dict[str, str]:
+    """The Engine that it was made on, whatever the shell of a later ``recover`` would choose."""
+    values = state.members[0].values
+    return {name.removeprefix(_ENGINE): text for name, text in values.items() if name.startswith(_ENGINE)}
+
+
+def project_name(marker: str) -> str:
+    """Compose puts it as a label on all that it makes: so containers, networks and volumes bear the marker."""
+    return f"chaos-{marker.lower()}"
+
+
+def project_of(state: EnvironmentState) -> str:
+    return settings_of(state.description).project or project_name(state.marker)
+
+
+def binaries_in(folder: Path) -> Path:
+    """Where the verified copies lie that are mounted into containers."""
+    return folder.absolute() / "binaries"
+
+
+def resolved(request: EnvironmentRequest, engine: Mapping[str, str]) -> EnvironmentState:
+    """Everybody's host is its name, and its ports are those inside its container."""
+    description = anchored(with_variables(request.description, request.given))
+    numbers = settings_of(description).ports | {member.name: member.numbers for member in description.members}
+    ports = {one.name: {name: str(numbers[one.name][name]) for name in one.ports} for one in description.everyone}
+    shared = document_values(description, {}) | {f"{_ENGINE}{name}": text for name, text in engine.items()}
+    shared |= {f"binary.{name}": str(binaries_in(request.folder) / name) for name in description.binaries}
+    for other in description.others:
+        shared |= places_of(other, other.name, ports[other.name])
+    values = {
+        name: shared
+        | {"member.name": name, "member.host": name, "member.container": name, "member.index": str(index)}
+        | {f"member.port.{port}": number for port, number in own.items()}
+        for index, (name, own) in enumerate(ports.items(), start=1)
+    }
+    joined = joined_values(description, values)
+    members = tuple(_spec(one, description, values[one.name] | joined) for one in description.everyone)
+    return EnvironmentState(
+        id=request.id,
+        marker=request.marker,
+        owner=os.getuid(),
+        boot=boot_id(),
+        data="",
+        description=description,
+        members=members,
+    )
+
+
+def _spec(one: Described, description: EnvironmentDescription, values: dict[str, str]) -> MemberSpec:
+    spec = MemberSpec(name=one.name, argv=(), env={}, folder="", log="", values=values)
+    if not isinstance(one, MemberDescription):
+        client = isinstance(one, ClientDescription)
+        return structs.replace(spec, metrics=render(one.metrics, values), client=client, dependency=not client)
+    joining = description.membership.env if description.membership is not None else {}
+    return structs.replace(
+        spec,
+        argv=tuple(render(text, values) for text in one.command),
+        env={name: render(text, values) for name, text in one.env.items()},
+        joining={name: render(text, values) for name, text in joining.items()},
+        binary=binary_of(one.command),
+        metrics=render(description.metrics.url, values) if description.metrics else "",
+    )

@@ -1,0 +1,115 @@
+"""How this process reaches a container that documents call ``NAME:PORT``, as its neighbours do.
+
+Where the Engine's networks are on this machine, by the container's own address; elsewhere (Docker Desktop, rootless, remote) by
+a published port. Both may change with every start, so they are looked up for each connection.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import ipaddress
+import socket
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass
+from typing import Final
+from urllib.parse import urlsplit
+
+import httpx2
+
+from meshkit_chaos.environments.kinds.compose.containers import Container, ProjectContainers, member_name
+from meshkit_chaos.environments.kinds.compose.engine import DockerEngine
+from meshkit_chaos.environments.kinds.compose.programs import address_of
+from meshkit_chaos.environments.reach import FromHere
+from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.network.lab import Streams
+
+_LOOPBACK: Final = "127.0.0.1"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class EngineLocation:
+    """``host``: where its published ports are. ``direct``: the addresses of its containers can be reached from here."""
+
+    host: str
+    direct: bool
+
+    @property
+    def remote(self) -> bool:
+        return self.host != _LOOPBACK
+
+    def route(self, container: Container, port: int) -> tuple[str, int] | None:
+        """None where there is none."""
+        if container.shared_network == "host":
+            return self.host, port
+        if self.direct and container.addresses:
+            return container.addresses[0], port
+        for binding in (container.facts["NetworkSettings"]["Ports"] or {}).get(f"{port}/tcp") or ():
+            address = ipaddress.ip_address(binding["HostIp"] or 0)
+            if not (self.remote and address.is_loopback):
+                return self.host if address.is_unspecified else str(address), int(binding["HostPort"])
+        return None
+
+
+async def locate(engine: DockerEngine) -> EngineLocation:
+    """Raises EnvironmentProblem."""
+    address = await address_of(engine.variables)
+    if not address.startswith("unix://"):
+        host = urlsplit(address if "://" in address else f"tcp://{address}").hostname
+        return EngineLocation(host=_LOOPBACK if host in {None, "localhost", "::1"} else str(host), direct=False)
+    info, bridge = await asyncio.gather(engine.get("/info"), engine.get("/networks/bridge"))
+    native = info["Name"] == socket.gethostname() and "name=rootless" not in (info.get("SecurityOptions") or ())
+    device = ((bridge or {}).get("Options") or {}).get("com.docker.network.bridge.name")
+    return EngineLocation(host=_LOOPBACK, direct=native and any(name == device for _, name in socket.if_nameindex()))
+
+
+class ContainerRoutes(FromHere):
+    """A ``Reach`` that knows the containers of a project by name; any other host is connected to as usual."""
+
+    def __init__(self, containers: ProjectContainers, members: Collection[str]) -> None:
+        self._containers, self._members = containers, members
+        self._location: EngineLocation | None = None
+
+    async def location(self) -> EngineLocation:
+        self._location = self._location or await locate(self._containers.engine)
+        return self._location
+
+    async def resolve(self, host: str, port: int) -> tuple[str, int]:
+        """Raises EnvironmentProblem. One that is down is never tried: its address may be another container's by now."""
+        container = await self._containers.find(member_name(host))
+        if container is None and host not in self._members:
+            return host, port
+        if container is not None and container.up and container.shared_network.startswith("container:"):
+            container = await self._containers.by_id(container.shared_network.removeprefix("container:"))
+        if container is None or not container.up:
+            raise EnvironmentProblem(f"the container of {host} is not running")
+        if (route := (await self.location()).route(container, port)) is None:
+            raise EnvironmentProblem(f"port {port} of {host} cannot be reached from here: publish it in the compose file")
+        return route
+
+    async def connect(self, host: str, port: int) -> Streams:
+        try:
+            return await super().connect(*await self.resolve(host, port))
+        except EnvironmentProblem as error:
+            raise OSError(errno.ECONNREFUSED, error.message) from error
+
+    async def for_command(self, argv: tuple[str, ...], values: Mapping[str, str]) -> dict[str, str]:
+        """Template values for a program of this machine, which knows no container by name. Raises EnvironmentProblem."""
+        real = dict(values)
+        if any("${member.container}" in word for word in argv):
+            real["member.container"] = (await self._containers.needed(values["member.name"])).id
+        for key, name in values.items():
+            if key.endswith(".host") and any(f"${{{key}}}" in word for word in argv):
+                real[key] = next(iter((await self._containers.needed(name)).addresses), name)
+        for key, port in values.items():
+            whose, is_port, _ = key.partition(".port.")
+            if is_port and any(f"${{{key}}}" in word for word in argv):
+                host, number = await self.resolve(values[f"{whose}.host"], int(port))
+                real |= {f"{whose}.host": host, key: str(number)}
+        return real
+
+    async def for_url(self, url: str) -> str:
+        """The same for an address, whose host may be a service. Raises EnvironmentProblem."""
+        parts = httpx2.URL(url)
+        host, port = await self.resolve(parts.host, parts.port or (443 if parts.scheme == "https" else 80))
+        return url if host == parts.host else str(parts.copy_with(host=host, port=port))

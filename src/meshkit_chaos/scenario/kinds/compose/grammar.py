@@ -1,0 +1,112 @@
+"""The keys of a document of ``kind: compose``."""
+
+from __future__ import annotations
+
+from typing import Annotated, Any
+
+from pydantic import Discriminator, Field, Tag, model_validator
+from pydantic_core import PydanticCustomError
+
+from meshkit_chaos.scenario.environment import EnvironmentDescription
+from meshkit_chaos.scenario.filling import listed
+from meshkit_chaos.scenario.grammar_checks import ArgumentList
+from meshkit_chaos.scenario.grammar_drain import DrainText
+from meshkit_chaos.scenario.grammar_environment import MOST_MEMBERS, CountedMembers, EnvironmentText, ListedMember
+from meshkit_chaos.scenario.grammar_membership import MembershipText
+from meshkit_chaos.scenario.grammar_native import BinaryText
+from meshkit_chaos.scenario.grammar_started import Ports, ReadyText
+from meshkit_chaos.scenario.grammar_values import TAG_MARK, Identifier, Line, Span, Strict, Text, VariableName, key, needed
+from meshkit_chaos.scenario.kinds.compose.settings import ComposeSettings
+
+_MOST_OTHERS = 20
+
+
+class ComposeProjectText(Strict):
+    """The compose project: files to deploy, or one that already runs."""
+
+    files: Annotated[list[Line], Field(min_length=1)] | None = key(
+        "Your compose files, relative to this document; later ones override earlier ones.",
+        listed(ComposeSettings.files),
+        examples=[["compose.yaml", "compose.chaos.yaml"]],
+    )
+    project: Line | None = key(
+        "A project that already runs, instead: nothing is deployed or removed.", ComposeSettings.project, examples=["staging"]
+    )
+    profiles: list[Line] | None = key("Profiles to switch on.", listed(ComposeSettings.profiles))
+    env_files: list[Line] | None = key("Files of variables, instead of `.env`.", listed(ComposeSettings.env_files))
+    variables: dict[VariableName, Text] | None = key(
+        "Variables for the compose files. May hold variables and secrets.",
+        ComposeSettings.variables,
+        examples=[{"TAG": "${var.tag}"}],
+    )
+    within: Span | None = key("How long services may take to start, and then to get healthy.", ComposeSettings.within)
+    helper_image: Line | None = key(
+        "The image that shapes links: any with `sh`, `sleep`, `nft` and `tc`. The default is built when it is first needed.",
+        ComposeSettings.helper_image,
+    )
+
+    @model_validator(mode="after")
+    def _is_one(self) -> ComposeProjectText:
+        if (self.files is None) == (self.project is None):
+            said = f"expected one of files and project, got {'both' if self.files else 'none of them'}"
+            raise PydanticCustomError("missing_one", "{said}", {"said": said, "hint": "write {files: [compose.yaml]}"})
+        return self
+
+
+class ReplicatedMembers(Strict):
+    """Members that are replicas of one service: `SERVICE-1`, `SERVICE-2` and so on."""
+
+    service: Identifier = needed("The service.", examples=["node"])
+    replicas: Annotated[int, Field(ge=1, le=MOST_MEMBERS)] = needed("How many, whatever the compose file says.", examples=[3])
+
+
+def _members_form(value: Any) -> str | None:
+    if isinstance(value, dict):
+        return TAG_MARK + ("counted" if "count" in value else "replicated")
+    return TAG_MARK + "listed" if isinstance(value, list) else None
+
+
+_MEMBERS_SAID = "members are a mapping with service and replicas, or a list of services"
+ServiceMembers = Annotated[
+    Annotated[ReplicatedMembers, Tag(TAG_MARK + "replicated")]
+    | Annotated[CountedMembers, Tag(TAG_MARK + "counted")]
+    | Annotated[list[ListedMember], Field(min_length=1, max_length=MOST_MEMBERS), Tag(TAG_MARK + "listed")],
+    Discriminator(_members_form, custom_error_type="union", custom_error_message=_MEMBERS_SAID),
+]
+
+
+class OtherServiceText(Strict):
+    """A service of the project that is watched, and is no member."""
+
+    name: Identifier = needed("The service.", examples=["store"])
+    ports: Ports | None = key("Its ports inside the container.", examples=[{"client": 6379}])
+    metrics: Line | None = key("Where its metrics are. May hold templates.")
+    ready: ReadyText | None = key("When it is ready. Without it, when it is healthy.")
+
+
+class ComposeText(EnvironmentText):
+    """A whole document of `kind: compose`."""
+
+    compose: ComposeProjectText = needed("The compose project.", examples=[{"files": ["compose.yaml"]}])
+    members: ServiceMembers = needed(  # type: ignore[assignment]  # one more form, which is built as counted members
+        "The services that are members, or the replicas of one.", examples=[{"service": "node", "replicas": 3}]
+    )
+    command: ArgumentList | None = key(
+        "A member's entry point and arguments, instead of its service's. A program alone keeps the service's `command`. "
+        "May hold templates."
+    )
+    binaries: dict[Identifier, BinaryText] | None = key(
+        "Executables that are mounted into members and run there: `${binary.NAME}` as the first argument of `command`.",
+        examples=[{"meshkit": {"path": "out/meshkit"}}],
+    )
+    dependencies: Annotated[list[OtherServiceText], Field(max_length=_MOST_OTHERS)] | None = key(
+        "Services that the mesh needs, and that faults may target.", examples=[[{"name": "store"}]]
+    )
+    clients: Annotated[list[OtherServiceText], Field(max_length=_MOST_OTHERS)] | None = key(
+        "Services that use the mesh while it is broken.", examples=[[{"name": "load"}]]
+    )
+    stop_within: Span | None = key(
+        "How long a member may take to end after its stop signal.", EnvironmentDescription.stop_within
+    )
+    drain: DrainText | None = key("What a member is asked before it ends, where a fault says `drain: first`.")
+    membership: MembershipText | None = key("How members leave the mesh and join it again, through its own interface.")

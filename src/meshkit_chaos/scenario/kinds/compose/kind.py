@@ -1,0 +1,70 @@
+"""What can be done to the containers of a compose project, as far as its document tells."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator
+from typing import Final
+
+from msgspec import structs
+
+from meshkit_chaos.faults import ConditionName, LeverName, LinkPolicy, beyond_netem
+from meshkit_chaos.scenario.environment import EnvironmentDescription
+from meshkit_chaos.scenario.kinds.compose.settings import ComposeSettings
+from meshkit_chaos.scenario.kinds.kind import LIFECYCLE_LEVERS, LINK_LEVERS, MEMBERSHIP_LEVERS, EnvironmentKind
+from meshkit_chaos.scenario.model import Scenario
+from meshkit_chaos.scenario.refusal import PlanRefusal
+from meshkit_chaos.slo import Duration
+
+
+def settings_of(description: EnvironmentDescription) -> ComposeSettings:
+    return description.settings_as(ComposeSettings)
+
+
+def beyond_containers(policy: LinkPolicy) -> str:
+    """What of a policy cannot be done between containers. Choosing packets and losing them is not left to netem."""
+    return beyond_netem(structs.replace(policy, only="all", port="", loss_burst=1.0))
+
+
+class ComposeKind(EnvironmentKind):
+    """It has the levers that the Engine has, and those of links."""
+
+    outlives_boots = True
+    teardown_within = Duration(60 * 10**9)
+
+    def deploys(self, description: EnvironmentDescription) -> bool:
+        return not settings_of(description).project
+
+    def levers(self, description: EnvironmentDescription) -> tuple[LeverName, ...]:
+        return (*LIFECYCLE_LEVERS, *LINK_LEVERS, *(MEMBERSHIP_LEVERS if description.membership is not None else ()))
+
+    def conditions(self, description: EnvironmentDescription) -> tuple[ConditionName, ...]:
+        return ("limit-cpu", "named-lever") if description.named_levers else ("limit-cpu",)
+
+    def tells_identity(self, description: EnvironmentDescription) -> bool:
+        return True
+
+    def member_templates(self, description: EnvironmentDescription) -> tuple[str, ...]:
+        return ("member.name", "member.index", "member.host", "member.container")
+
+    def cannot_shape(self, description: EnvironmentDescription, policy: LinkPolicy) -> str:
+        return beyond_containers(policy)
+
+    def cure(self, description: EnvironmentDescription, levers: Collection[str]) -> str:
+        if "leave" in levers and self.deploys(description):
+            return f"say in {description.path}, below `membership`, how members leave and join"
+        if "named-lever" in levers:
+            return f"write `named_levers` in {description.path}"
+        return "this is not done to containers: write a lever of your own (`named_levers`), or choose kind `process`"
+
+    def refusals(self, scenario: Scenario, description: EnvironmentDescription) -> Iterator[PlanRefusal]:
+        for indicator in scenario.indicators:
+            if indicator.probe is not None and indicator.probe.asked_from:
+                reason = f"the probe {indicator.name} asks from {indicator.probe.asked_from}, and none runs inside a container"
+                yield PlanRefusal(reason=reason, hint="leave out `from`, or judge by the client's own metrics")
+
+    def acts_late_by(self, description: EnvironmentDescription) -> Duration:
+        """The Engine finishes a request whose sender has died."""
+        return Duration(3 * 10**9)
+
+
+KIND: Final = ComposeKind()
