@@ -28,6 +28,7 @@ KINDS: Final = {
     "process": _built_in("process"),
     "simulated": _built_in("simulated"),
     "attached": _built_in("attached"),
+    "compose": _built_in("compose"),
 }
 
 
