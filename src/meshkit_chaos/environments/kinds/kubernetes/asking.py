@@ -1,0 +1,64 @@
+"""Checks of members that are pods, and the operator's commands about them, which run on this machine."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from meshkit_chaos.environments import permission
+from meshkit_chaos.environments.allowed_commands import Runner
+from meshkit_chaos.environments.checks import run_secretly
+from meshkit_chaos.environments.commands import Ended, Ledger
+from meshkit_chaos.environments.kinds.kubernetes.levers.scope import MeshScope
+from meshkit_chaos.environments.kinds.kubernetes.reaching import Knocking, PodReach, pod_client
+from meshkit_chaos.environments.secrets import Secrets
+from meshkit_chaos.environments.state import EnvironmentState
+from meshkit_chaos.errors import CannotRun, EnvironmentProblem
+from meshkit_chaos.slo import Check, CheckResult, CommandCheck, Duration, TcpCheck
+
+
+class PodAsking:
+    """``may_run``: the commands that the operator allowed."""
+
+    def __init__(self, state: EnvironmentState, scope: MeshScope, *, secrets: Secrets, folder: Path) -> None:
+        self._document, self._pods, self._secrets, self._folder = state.description.path, scope.pods, secrets, folder
+        self._specs = {spec.name: spec for spec in state.members}
+        hosts = {spec.values["member.host"]: spec.name for spec in state.members}
+        self._reach = PodReach(scope.api.connection, scope.mesh, pods=scope.pods, hosts=hosts)
+        self.client = pod_client(self._reach, state.description.tls, Path(self._document).parent)
+        self.may_run = permission.NOTHING
+
+    async def check(self, member: str, check: Check, timeout: Duration) -> CheckResult:  # noqa: ASYNC109  # part of the check
+        if isinstance(check, CommandCheck):
+            try:
+                ended = await self._run(member, check.argv, what=f"the check {check.argv[0]!r} of {member}", within=timeout)
+            except (EnvironmentProblem, CannotRun) as error:
+                return CheckResult(False, error.message)
+            return CheckResult(ended.status == 0, f"{check.argv[0]!r} ended with status {ended.status}")
+        return await run_secretly(
+            check,
+            values=self._values(member),
+            secrets=self._secrets,
+            may_run=permission.NOTHING,
+            client=self.client,
+            timeout=timeout,
+            reach=Knocking(self._reach) if isinstance(check, TcpCheck) and check.expect is None else self._reach,
+        )
+
+    async def operate(self, member: str, argv: tuple[str, ...], *, what: str, within: Duration, undoes: bool) -> Ended:
+        await self._pods.look()
+        return await self._run(member, argv, what=what, within=within, ledger=Ledger(folder=self._folder, must=not undoes))
+
+    async def _run(
+        self, member: str, argv: tuple[str, ...], *, what: str, within: Duration, ledger: Ledger | None = None
+    ) -> Ended:
+        runner = Runner.beside(self._document, secrets=self._secrets, may_run=self.may_run)
+        env = {name: self._secrets.reveal(text) for name, text in self._specs[member].env.items()}
+        return await runner.run(argv, what=what, values=self._values(member), env=env, within=within, ledger=ledger)
+
+    def _values(self, member: str) -> dict[str, str]:
+        pod = self._pods.last.get(member)
+        return {**self._specs[member].values, "member.pod": pod.name if pod is not None else member}
+
+    async def close(self) -> None:
+        await self.client.aclose()
+        await self._reach.close()

@@ -1,0 +1,199 @@
+"""The verbs of the Kubernetes API, on paths and plain objects.
+
+Raises ``ApiRefusal`` with the server's own words, and EnvironmentProblem where there is no answer.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+from collections.abc import AsyncGenerator, Callable, Mapping
+from email.utils import parsedate_to_datetime
+from http import HTTPStatus
+from typing import Final
+from urllib.parse import urlencode
+
+import httpx2
+import msgspec
+
+from meshkit_chaos.clock import Clock
+from meshkit_chaos.environments.kinds.kubernetes.client.connection import ApiConnection
+from meshkit_chaos.environments.kinds.kubernetes.client.kubeconfig import KubeContext
+from meshkit_chaos.environments.kinds.kubernetes.client.resources import Object, at, group_path, name_of
+from meshkit_chaos.errors import EnvironmentProblem
+
+DRY_RUN: Final = {"dryRun": "All"}
+_TRIES: Final = 3
+_AGAIN_AFTER_S: Final = 0.1
+_LONGEST_RETRY_AFTER_S: Final = 4
+_WATCH_FOR_S: Final = 5
+"""Then objects are listed again, so a proxy that holds a watch back only makes things slower."""
+_HINTS: Final = {
+    "Unauthorized": "the cluster does not take these credentials: log in again",
+    "is forbidden: User": "`meshkit-chaos env rbac` prints the roles that are needed",
+    "failed calling webhook": "look at the pods behind that webhook: Chaos Mesh's is in chaos-controller-manager",
+    "violates PodSecurity": "give `pause_helper` a `namespace` whose Pod Security level is `privileged`",
+    "disruption budget": "wait until the mesh is whole, or write `stop_by: deletion`",
+}
+
+
+class ApiRefusal(EnvironmentProblem):
+    """The API server said no. ``status`` is HTTP's."""
+
+    def __init__(self, asked: str, answer: httpx2.Response) -> None:
+        self.status = answer.status_code
+        self.said = status_message(answer.content) or " ".join(answer.text.split())[:200] or answer.reason_phrase
+        hint = next((hint for words, hint in _HINTS.items() if words in self.said), "")
+        super().__init__(f"the cluster refused {asked} ({self.status}): {self.said}", hint=hint)
+
+
+def status_message(body: bytes) -> str:
+    """What a ``Status`` of the API server says, with its causes; empty for any other body."""
+    try:
+        found = msgspec.json.decode(body)
+    except msgspec.DecodeError:
+        return ""
+    if at(found, "kind") != "Status" or at(found, "status") != "Failure":
+        return ""
+    message = str(found.get("message", ""))
+    causes = [str(cause.get("message", "")) for cause in at(found, "details.causes", ())]
+    return " ".join((message, *(cause for cause in causes if cause not in message))).strip()
+
+
+class KubeApi:
+    """One cluster, as one user."""
+
+    def __init__(self, locate: Callable[[], KubeContext], clock: Clock) -> None:
+        self.connection = ApiConnection(locate, clock)
+        self._clock = clock
+        self._ahead_s = 0.0
+
+    def now(self) -> float:
+        """The server's time, to a second: runners whose clocks differ must agree on when a Lease has expired."""
+        return self._clock.wall_ns() / 1e9 + self._ahead_s
+
+    async def get(self, path: str, query: Mapping[str, str] | None = None) -> Object:
+        return await self._object("GET", path, query=query)
+
+    async def find(self, path: str, query: Mapping[str, str] | None = None) -> Object | None:
+        """None where there is no such object, or no such kind of object."""
+        try:
+            return await self.get(path, query)
+        except ApiRefusal as refusal:
+            if refusal.status != HTTPStatus.NOT_FOUND:
+                raise
+            return None
+
+    async def items(self, path: str, labels: str = "") -> list[Object]:
+        return list(at(await self.find(path, {"labelSelector": labels} if labels else None), "items", ()))
+
+    async def log(self, pod: str, query: Mapping[str, str]) -> bytes:
+        """Empty where the pod is gone, or has no such log yet."""
+        try:
+            return await self.call("GET", f"{pod}/log", query=query)
+        except ApiRefusal as refusal:
+            if refusal.status not in {HTTPStatus.NOT_FOUND, HTTPStatus.BAD_REQUEST}:
+                raise
+            return b""
+
+    async def served(self, version: str) -> list[Object]:
+        """The resources of a group's version; none where the cluster does not have it."""
+        return list(at(await self.find(group_path(version)), "resources", ()))
+
+    async def create(self, path: str, body: Object, query: Mapping[str, str] | None = None) -> Object:
+        return await self._object("POST", path, body=body, query={"fieldValidation": "Strict", **(query or {})})
+
+    async def replace(self, path: str, body: Object) -> Object:
+        return await self._object("PUT", path, body=body)
+
+    async def patch(self, path: str, body: Object, query: Mapping[str, str] | None = None) -> Object:
+        return await self._object("PATCH", path, body=body, query=query)
+
+    async def delete(self, path: str, *, uid: str = "") -> None:
+        """With ``uid``, only that very object. One that is gone, or was replaced, counts as deleted."""
+        options = {"apiVersion": "v1", "kind": "DeleteOptions", **({"preconditions": {"uid": uid}} if uid else {})}
+        try:
+            await self.call("DELETE", path, body=options)
+        except ApiRefusal as refusal:
+            if refusal.status not in {HTTPStatus.NOT_FOUND, HTTPStatus.CONFLICT}:
+                raise
+
+    async def until(self, path: str, selector: Mapping[str, str], holds: Callable[[list[Object]], bool]) -> None:
+        """List and watch until something holds of the objects. The caller sets the time limit."""
+        while True:
+            listed = await self.get(path, selector)
+            known = {name_of(one): one for one in at(listed, "items", ())}
+            if holds(list(known.values())):
+                return
+            since = {**selector, "resourceVersion": listed["metadata"]["resourceVersion"]}
+            async with contextlib.aclosing(self._changes(path, since)) as changes:
+                async for change, one in changes:
+                    known[name_of(one)] = one
+                    if change == "DELETED":
+                        del known[name_of(one)]
+                    if holds(list(known.values())):
+                        return
+            await asyncio.sleep(_AGAIN_AFTER_S)
+
+    async def until_one(self, path: str, name: str, holds: Callable[[Object | None], bool]) -> None:
+        await self.until(path, {"fieldSelector": f"metadata.name={name}"}, lambda found: holds(found[0] if found else None))
+
+    async def _changes(self, path: str, query: Mapping[str, str]) -> AsyncGenerator[tuple[str, Object]]:
+        """Ends at any trouble, such as a 410 or a 504 inside the stream: listing again cures it, or tells what it is."""
+        target = f"{path}?{urlencode({**query, 'watch': 'true', 'timeoutSeconds': _WATCH_FOR_S})}"
+        with contextlib.suppress(httpx2.HTTPError, msgspec.DecodeError):
+            async with contextlib.aclosing(await self.connection.send("GET", target, headers={})) as answer:
+                async for line in answer.aiter_lines():
+                    event = msgspec.json.decode(line)
+                    if at(event, "type") not in {"ADDED", "MODIFIED", "DELETED"}:
+                        return
+                    yield event["type"], event["object"]
+
+    async def _object(
+        self, method: str, path: str, *, body: Object | None = None, query: Mapping[str, str] | None = None
+    ) -> Object:
+        try:
+            return msgspec.json.decode(await self.call(method, path, body=body, query=query), type=dict)
+        except msgspec.MsgspecError:
+            said = f"what {self.connection.context.cluster.server} answers to {method} {path} is no object of Kubernetes"
+            raise EnvironmentProblem(said, hint="is that an API server, or a login page before it?") from None
+
+    async def call(
+        self, method: str, path: str, *, body: Object | None = None, query: Mapping[str, str] | None = None
+    ) -> bytes:
+        """The answer's body. Asked again after ``Retry-After``, and after a broken connection unless it is a POST."""
+        target = f"{path}?{urlencode(query)}" if query else path
+        for left in reversed(range(_TRIES)):
+            try:
+                answer = await self._exchange(method, target, body)
+            except (httpx2.HTTPError, OSError) as error:
+                if not left or method == "POST" or isinstance(error, httpx2.TimeoutException):
+                    raise self._unreachable(error) from None
+                await asyncio.sleep(_AGAIN_AFTER_S)
+                continue
+            if answer.is_success:
+                return answer.content
+            after = answer.headers.get("retry-after", "")
+            if not left or not after.isdecimal() or int(after) > _LONGEST_RETRY_AFTER_S:
+                break
+            await asyncio.sleep(int(after))
+        raise ApiRefusal(f"{method} {path}", answer)
+
+    async def _exchange(self, method: str, target: str, body: Object | None) -> httpx2.Response:
+        kind = "application/strategic-merge-patch+json" if method == "PATCH" else "application/json"
+        content = b"" if body is None else json.dumps(body).encode()
+        answer = await self.connection.send(method, target, headers={"Content-Type": kind}, content=content)
+        async with contextlib.aclosing(answer):
+            with contextlib.suppress(KeyError, ValueError):
+                self._ahead_s = parsedate_to_datetime(answer.headers["date"]).timestamp() - self._clock.wall_ns() / 1e9
+            await answer.aread()
+        return answer
+
+    def _unreachable(self, error: Exception) -> EnvironmentProblem:
+        server = self.connection.context.cluster.server
+        said = f"the cluster at {server} does not answer: {str(error) or type(error).__name__}"
+        return EnvironmentProblem(said, hint="`kubectl version` tries the same")
+
+    async def close(self) -> None:
+        await self.connection.close()

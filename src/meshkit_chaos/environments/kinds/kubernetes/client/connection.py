@@ -1,0 +1,102 @@
+"""Requests to one API server, with credentials that are renewed before they end, and once after a 401."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Callable, Mapping
+from functools import cached_property
+from http import HTTPStatus
+from typing import Final
+
+import httpx2
+
+from meshkit_chaos.clock import Clock
+from meshkit_chaos.environments.kinds.kubernetes.client.credentials import KubeCredential, cluster_tls, fetch_credential
+from meshkit_chaos.environments.kinds.kubernetes.client.kubeconfig import KubeContext
+from meshkit_chaos.errors import EnvironmentProblem
+
+_TIMEOUT: Final = httpx2.Timeout(35, connect=10)
+"""A webhook may take 30 s, and the server's answer then says which one it was."""
+_LIMITS: Final = httpx2.Limits(max_connections=None, max_keepalive_connections=100, keepalive_expiry=30)
+
+
+class ApiConnection:
+    """``locate`` is asked with the first request: an environment whose kubeconfig is gone can still be opened and forgotten."""
+
+    def __init__(self, locate: Callable[[], KubeContext], clock: Clock) -> None:
+        self._locate = locate
+        self._clock = clock
+        self._credential: KubeCredential | None = None
+        self._renewal: asyncio.Task[KubeCredential] | None = None
+        self._clients: dict[bytes, httpx2.AsyncClient] = {}
+
+    @cached_property
+    def context(self) -> KubeContext:
+        return self._locate()
+
+    async def send(self, method: str, target: str, *, headers: Mapping[str, str], content: bytes = b"") -> httpx2.Response:
+        """An answer that is not read yet: close it. Raises httpx2.HTTPError, and EnvironmentProblem about credentials."""
+        credential = await self._current()
+        answer = await self._send(credential, method, target, headers=headers, content=content)
+        of_member = "/proxy/" in target and answer.headers.get("content-type") != "application/json"
+        if answer.status_code != HTTPStatus.UNAUTHORIZED or of_member:
+            return answer
+        await answer.aclose()
+        return await self._send(await self._current(refused=credential), method, target, headers=headers, content=content)
+
+    async def _send(
+        self, credential: KubeCredential, method: str, target: str, *, headers: Mapping[str, str], content: bytes
+    ) -> httpx2.Response:
+        cluster, user = self.context.cluster, self.context.user
+        who = [("Authorization", credential.authorization), ("Impersonate-User", user.as_user)]
+        who += [("Impersonate-Group", group) for group in user.as_groups]
+        client = self._client(credential.certificate)
+        request = client.build_request(
+            method,
+            cluster.server.rstrip("/") + target,
+            headers=[*headers.items(), *((name, value) for name, value in who if value)],
+            content=content,
+            extensions={"sni_hostname": cluster.tls_server_name} if cluster.tls_server_name else {},
+        )
+        return await client.send(request, stream=True)
+
+    async def _current(self, refused: KubeCredential | None = None) -> KubeCredential:
+        credential = self._credential
+        if credential is not None and credential is not refused and self._clock.wall_ns() / 1e9 < credential.good_until:
+            return credential
+        if self._renewal is None or self._renewal.done():
+            self._renewal = asyncio.create_task(self._renew())
+        return await asyncio.shield(self._renewal)  # a plugin takes longer than the scrape that happens to need it first
+
+    async def _renew(self) -> KubeCredential:
+        self._credential = await fetch_credential(self.context, now=self._clock.wall_ns() / 1e9)
+        return self._credential
+
+    def _client(self, certificate: bytes) -> httpx2.AsyncClient:
+        """A certificate belongs to connections, so a renewed one needs new ones."""
+        if certificate not in self._clients:
+            cluster = self.context.cluster
+            try:
+                self._clients[certificate] = httpx2.AsyncClient(
+                    verify=cluster_tls(cluster, certificate),
+                    proxy=cluster.proxy_url or None,
+                    trust_env=httpx2.URL(cluster.server).host not in {"localhost", "127.0.0.1", "::1"},  # as kubectl
+                    headers={"User-Agent": "meshkit-chaos"},
+                    timeout=_TIMEOUT,
+                    limits=_LIMITS,
+                )
+            except ImportError:
+                raise EnvironmentProblem("a SOCKS proxy needs the package socksio", hint="pip install socksio") from None
+            except (ValueError, httpx2.InvalidURL):
+                hint = "look at `server` and `proxy-url` in the kubeconfig, and at HTTPS_PROXY"
+                raise EnvironmentProblem("the address of the cluster or of its proxy is no URL", hint=hint) from None
+        return self._clients[certificate]
+
+    async def close(self) -> None:
+        if self._renewal is not None:
+            self._renewal.cancel()
+            with contextlib.suppress(asyncio.CancelledError, EnvironmentProblem):
+                await self._renewal
+        while self._clients:
+            await self._clients.popitem()[1].aclose()

@@ -1,0 +1,129 @@
+"""What is shown to the API server, and until when it is good: a token or a certificate, from a file or from a cloud's plugin.
+
+Raises EnvironmentProblem, because credentials are also renewed in the middle of a run.
+"""
+
+from __future__ import annotations
+
+import base64
+import json
+import math
+import os
+import ssl
+from dataclasses import dataclass, field
+from datetime import datetime
+from pathlib import Path
+from typing import Final
+
+import httpx2
+import msgspec
+
+from meshkit_chaos.environments.kinds.kubernetes.client.kubeconfig import ClusterEntry, ExecPlugin, KubeContext
+from meshkit_chaos.environments.kinds.kubernetes.client.programs import output_of
+from meshkit_chaos.errors import EnvironmentProblem
+
+_REREAD_AFTER_S: Final = 60
+"""The kubelet replaces a pod's token long before it ends."""
+_RENEW_EARLY_S: Final = 10
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class KubeCredential:
+    """``certificate``: a chain and its key, as PEM. ``good_until``: in seconds of the wall clock."""
+
+    authorization: str = field(default="", repr=False)
+    certificate: bytes = field(default=b"", repr=False)
+    good_until: float = math.inf
+
+
+class _Issued(msgspec.Struct, rename="camel"):
+    token: str = ""
+    client_certificate_data: str = ""
+    client_key_data: str = ""
+    expiration_timestamp: datetime | None = None
+
+
+class _ExecCredential(msgspec.Struct):
+    status: _Issued
+
+
+async def fetch_credential(context: KubeContext, *, now: float) -> KubeCredential:
+    """As kubectl chooses: a token's file before a token, and either before a plugin."""
+    user = context.user
+    chain = _contents(user.client_certificate_data, user.client_certificate, "client certificate")
+    certificate = chain and b"\n".join((chain, _contents(user.client_key_data, user.client_key, "client key")))
+    if user.token_file:
+        token = _contents("", user.token_file, "token").decode(errors="replace")
+        return KubeCredential(authorization=_bearer(token), certificate=certificate, good_until=now + _REREAD_AFTER_S)
+    if user.username:
+        basic = base64.b64encode(f"{user.username}:{user.password}".encode()).decode()
+        return KubeCredential(authorization=f"Basic {basic}", certificate=certificate)
+    if user.token or certificate or user.plugin is None:
+        return KubeCredential(authorization=_bearer(user.token), certificate=certificate)
+    issued = await _ask(user.plugin, context.cluster)
+    ends = issued.expiration_timestamp.timestamp() if issued.expiration_timestamp else math.inf
+    return KubeCredential(
+        authorization=_bearer(issued.token),
+        certificate=f"{issued.client_certificate_data}\n{issued.client_key_data}".strip().encode(),
+        good_until=ends if ends - now <= _RENEW_EARLY_S else ends - _RENEW_EARLY_S,  # a plugin may give the same one again
+    )
+
+
+def _bearer(token: str) -> str:
+    token = token.strip()
+    if not (token.isascii() and token.isprintable()):  # the HTTP library's own complaint would quote it
+        raise EnvironmentProblem("the kubeconfig's token has a line break or another character that no token has")
+    return f"Bearer {token}" if token else ""
+
+
+async def _ask(plugin: ExecPlugin, cluster: ClusterEntry) -> _Issued:
+    what = f"the kubeconfig's plugin {plugin.command!r}"
+    if plugin.interactive_mode == "Always":
+        raise EnvironmentProblem(f"{what} needs a terminal, and an undo has none", hint="set interactiveMode: IfAvailable")
+    spec: dict[str, object] = {"interactive": False}
+    if plugin.provide_cluster_info:
+        authority = base64.b64encode(_authority(cluster)).decode()
+        told = msgspec.structs.replace(cluster, certificate_authority="", certificate_authority_data=authority)
+        spec["cluster"] = msgspec.to_builtins(told)
+    variables = {one.name: one.value for one in plugin.env}
+    variables["KUBERNETES_EXEC_INFO"] = json.dumps({"apiVersion": plugin.api_version, "kind": "ExecCredential", "spec": spec})
+    printed = await output_of((plugin.command, *plugin.args), what=what, variables=variables, install=plugin.install_hint)
+    try:
+        issued = msgspec.json.decode(printed, type=_ExecCredential).status
+    except msgspec.MsgspecError as error:
+        raise EnvironmentProblem(f"{what} printed no ExecCredential: {error}") from None
+    if not (issued.token or issued.client_certificate_data):
+        raise EnvironmentProblem(f"{what} gave neither a token nor a certificate", hint="log in to your cloud again")
+    return issued
+
+
+def cluster_tls(cluster: ClusterEntry, certificate: bytes) -> ssl.SSLContext:
+    """Whom to trust, and what to show."""
+    try:
+        authority = _authority(cluster).decode()
+        tls = ssl.create_default_context(cadata=authority) if authority else httpx2.create_ssl_context()
+        tls.verify_flags &= ~ssl.VERIFY_X509_STRICT  # Python 3.13 demands extensions that older clusters' authorities lack
+        if cluster.insecure_skip_tls_verify:
+            tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE
+        if certificate:
+            with os.fdopen(
+                os.memfd_create("client-key"), "wb", buffering=0
+            ) as file:  # ssl reads only files; this is on no disk
+                file.write(certificate)
+                tls.load_cert_chain(f"/proc/self/fd/{file.fileno()}", password="")
+    except (ssl.SSLError, ValueError) as error:
+        raise EnvironmentProblem(f"the kubeconfig's certificates cannot be used: {error}", hint="they must be PEM") from None
+    return tls
+
+
+def _authority(cluster: ClusterEntry) -> bytes:
+    return _contents(cluster.certificate_authority_data, cluster.certificate_authority, "certificate authority")
+
+
+def _contents(data: str, path: str, what: str) -> bytes:
+    try:
+        return base64.b64decode(data) if data or not path else Path(path).read_bytes()
+    except ValueError:
+        raise EnvironmentProblem(f"the {what} in the kubeconfig is not base64") from None
+    except OSError as error:
+        raise EnvironmentProblem(f"the {what} in {path} cannot be read: {error.strerror}") from None

@@ -1,0 +1,182 @@
+"""Which cluster is meant, and as whom: a kubeconfig as kubectl reads it, or the account of the pod that this runs in.
+
+Takes the variables of the process and the name of a context; gives the entries of that context, with absolute paths. Raises
+CannotRun. No message quotes the file, which holds credentials.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any, Final, TypeVar
+
+import msgspec
+import yaml
+from msgspec import Struct, field, structs
+
+from meshkit_chaos.errors import CannotRun
+
+POD_ACCOUNT: Final = Path("/var/run/secrets/kubernetes.io/serviceaccount")
+_LOOK: Final = "`kubectl config view` shows what kubectl makes of it"
+T = TypeVar("T")
+
+
+class ClusterEntry(Struct, frozen=True, kw_only=True, rename="kebab", omit_defaults=True):
+    server: str
+    certificate_authority: str = ""
+    certificate_authority_data: str = ""
+    insecure_skip_tls_verify: bool = False
+    tls_server_name: str = ""
+    proxy_url: str = ""
+
+
+class _Variable(Struct, frozen=True):
+    name: str
+    value: str = ""
+
+
+class ExecPlugin(Struct, frozen=True, kw_only=True, rename="camel"):
+    """A program that prints a credential, such as ``aws eks get-token`` or ``kubelogin``."""
+
+    api_version: str
+    command: str
+    args: tuple[str, ...] = ()
+    env: tuple[_Variable, ...] = ()
+    install_hint: str = ""
+    provide_cluster_info: bool = False
+    interactive_mode: str = ""
+
+
+class UserEntry(Struct, frozen=True, kw_only=True, rename="kebab"):
+    """Who asks. ``as_user`` and ``as_groups``: whom they impersonate."""
+
+    client_certificate: str = ""
+    client_certificate_data: str = ""
+    client_key: str = ""
+    client_key_data: str = ""
+    token: str = ""
+    token_file: str = field(default="", name="tokenFile")
+    username: str = ""
+    password: str = ""
+    plugin: ExecPlugin | None = field(default=None, name="exec")
+    auth_provider: dict[str, Any] | None = None
+    as_user: str = field(default="", name="as")
+    as_groups: tuple[str, ...] = ()
+
+    def __repr__(self) -> str:
+        return "UserEntry(…)"
+
+
+class KubeContext(Struct, frozen=True, kw_only=True):
+    """``name`` is empty for the account of a pod."""
+
+    name: str
+    cluster: ClusterEntry
+    user: UserEntry
+
+    @property
+    def inside(self) -> bool:
+        """Whether this process runs in that cluster."""
+        return not self.name
+
+
+class _ContextEntry(Struct, frozen=True):
+    cluster: str
+    user: str = ""
+
+
+class _File(Struct, frozen=True, rename="kebab"):
+    """Entries are only looked into once they are chosen: a broken one of another cluster is in nobody's way."""
+
+    current_context: str = ""
+    clusters: tuple[dict[str, Any], ...] = ()
+    users: tuple[dict[str, Any], ...] = ()
+    contexts: tuple[dict[str, Any], ...] = ()
+
+
+def kubeconfig_paths(variables: Mapping[str, str]) -> tuple[Path, ...]:
+    named = [Path(path).absolute() for path in variables.get("KUBECONFIG", "").split(os.pathsep) if path]
+    return tuple(named) or (Path(variables.get("HOME", "/")) / ".kube" / "config",)
+
+
+def load_context(name: str, variables: Mapping[str, str], *, account: Path = POD_ACCOUNT) -> KubeContext:
+    """The context of that name, or the current one. Of several files, the first to say something wins."""
+    paths = kubeconfig_paths(variables)
+    files = [(path, _read(path)) for path in paths if os.path.exists(path)]  # noqa: PTH110  # Path.exists raises for a closed home
+    if not files and not name and "KUBERNETES_SERVICE_HOST" in variables:
+        return _of_pod(variables, account)
+    if not files:
+        hint = "set KUBECONFIG; inside a pod, leave `context` out and the pod's own account is used"
+        raise CannotRun(f"there is no kubeconfig at {', '.join(map(str, paths))}", hint=hint)
+    name = name or next((file.current_context for _, file in files if file.current_context), "")
+    if not name:
+        raise CannotRun(f"{files[0][0]} has no current context", hint="write `context` in the environment's document")
+    context, _ = _entry(files, "context", name, _ContextEntry)
+    cluster, folder = _entry(files, "cluster", context.cluster, ClusterEntry)
+    cluster = structs.replace(
+        cluster,
+        server=cluster.server if "://" in cluster.server else f"https://{cluster.server}",
+        certificate_authority=_beside(folder, cluster.certificate_authority),
+    )
+    user = _anchored(*_entry(files, "user", context.user, UserEntry)) if context.user else UserEntry()
+    if user.auth_provider is not None:
+        hint = "use an exec plugin instead: kubelogin for OIDC and Azure, gke-gcloud-auth-plugin for Google"
+        raise CannotRun(f"the user {context.user!r} of the kubeconfig has an auth-provider, which is deprecated", hint=hint)
+    return KubeContext(name=name, cluster=cluster, user=user)
+
+
+def _of_pod(variables: Mapping[str, str], account: Path) -> KubeContext:
+    host, port = variables["KUBERNETES_SERVICE_HOST"], variables.get("KUBERNETES_SERVICE_PORT", "443")
+    server = f"https://[{host}]:{port}" if ":" in host else f"https://{host}:{port}"
+    cluster = ClusterEntry(server=server, certificate_authority=str(account / "ca.crt"))
+    return KubeContext(name="", cluster=cluster, user=UserEntry(token_file=str(account / "token")))
+
+
+def _read(path: Path) -> _File:
+    try:
+        return msgspec.convert(_without_nulls(yaml.safe_load(path.read_bytes()) or {}), _File)
+    except OSError as error:
+        raise CannotRun(f"the kubeconfig {path} cannot be read: {error.strerror}", hint="look at KUBECONFIG") from None
+    except (yaml.YAMLError, RecursionError) as error:
+        mark = getattr(error, "problem_mark", None)
+        raise CannotRun(f"the kubeconfig {path}{f':{mark.line + 1}' if mark else ''} is not YAML", hint=_LOOK) from None
+    except msgspec.ValidationError as error:
+        raise CannotRun(f"{path} is no kubeconfig: {error}", hint=_LOOK) from None
+
+
+def _without_nulls(value: Any) -> Any:
+    """kubectl writes ``env: null`` and the like for what is not set."""
+    if isinstance(value, dict):
+        return {key: _without_nulls(below) for key, below in value.items() if below is not None}
+    return [_without_nulls(below) for below in value] if isinstance(value, list) else value
+
+
+def _entry(files: Sequence[tuple[Path, _File]], section: str, name: str, shape: type[T]) -> tuple[T, Path]:
+    """The first one of that name, and the folder that its paths are relative to."""
+    entries = [(path, entry) for path, file in files for entry in getattr(file, f"{section}s")]
+    for path, entry in entries:
+        if entry.get("name") == name:
+            try:
+                return msgspec.convert(entry.get(section, {}), shape), path.parent
+            except msgspec.ValidationError as error:
+                raise CannotRun(f"the {section} {name!r} in {path} cannot be used: {error}", hint=_LOOK) from None
+    known = ", ".join(sorted({str(entry.get("name")) for _, entry in entries})) or "none"
+    raise CannotRun(f"there is no {section} {name!r} in {', '.join(str(path) for path, _ in files)}", hint=f"it has: {known}")
+
+
+def _anchored(user: UserEntry, folder: Path) -> UserEntry:
+    plugin = user.plugin
+    if plugin is not None and os.sep in plugin.command:
+        plugin = structs.replace(plugin, command=_beside(folder, plugin.command))
+    return structs.replace(
+        user,
+        client_certificate=_beside(folder, user.client_certificate),
+        client_key=_beside(folder, user.client_key),
+        token_file=_beside(folder, user.token_file),
+        plugin=plugin,
+    )
+
+
+def _beside(folder: Path, path: str) -> str:
+    return str(folder / path) if path else ""

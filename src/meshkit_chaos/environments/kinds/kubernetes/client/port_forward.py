@@ -1,0 +1,132 @@
+"""A TCP connection into a pod, over a WebSocket of the API server: ``kubectl port-forward`` without a process or a local port.
+
+The first byte of each message names its channel: 0 is data, 1 an error. Each channel begins with the port's number, two bytes.
+The caller gets one end of a socket pair, so TLS and everything else work on it as on any connection.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import base64
+import os
+import socket
+from http import HTTPStatus
+from typing import Final
+
+import httpcore2
+import httpx2
+from wsproto import ConnectionType
+from wsproto.connection import Connection
+from wsproto.events import BytesMessage, CloseConnection, Ping
+
+from meshkit_chaos.environments.kinds.kubernetes.client.api import ApiRefusal
+from meshkit_chaos.environments.kinds.kubernetes.client.connection import ApiConnection
+from meshkit_chaos.environments.kinds.kubernetes.client.resources import PODS
+from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.network.lab import Streams
+
+PROTOCOL: Final = "v4.channel.k8s.io"
+DATA: Final = b"\0"
+ERROR: Final = b"\1"
+_PIECE: Final = 65536
+
+
+class PortForwarder:
+    """Keeps the tunnels that are open, to end them with the rest."""
+
+    def __init__(self, connection: ApiConnection) -> None:
+        self._connection = connection
+        self._tunnels: set[asyncio.Task[None]] = set()
+
+    async def connect(self, namespace: str, pod: str, port: int) -> Streams:
+        """Raises OSError. That nobody listens in the pod is only known later: reading raises it."""
+        answer = await self._upgrade(f"{PODS.path(namespace, pod, 'portforward')}?ports={port}")
+        near, far = socket.socketpair()
+        far.setblocking(False)
+        tunnel = _Tunnel(answer, far)
+        task = asyncio.create_task(tunnel.carry())
+        self._tunnels.add(task)
+        task.add_done_callback(self._tunnels.discard)
+        reader, writer = await asyncio.open_connection(sock=near)
+        tunnel.reader.set_result(reader)
+        return reader, writer
+
+    async def _upgrade(self, target: str) -> httpx2.Response:
+        headers = {
+            "Connection": "Upgrade",
+            "Upgrade": "websocket",
+            "Sec-WebSocket-Version": "13",
+            "Sec-WebSocket-Key": base64.b64encode(os.urandom(16)).decode(),
+            "Sec-WebSocket-Protocol": PROTOCOL,
+        }
+        try:
+            answer = await self._connection.send("GET", target, headers=headers)
+            if answer.status_code == HTTPStatus.SWITCHING_PROTOCOLS:
+                return answer
+            await answer.aread()
+        except (httpx2.HTTPError, EnvironmentProblem) as error:
+            raise ConnectionError(f"no port-forward: {str(error) or type(error).__name__}") from None
+        raise ConnectionError(ApiRefusal("a port-forward", answer).message)
+
+    async def close(self) -> None:
+        for task in self._tunnels:
+            task.cancel()
+        await asyncio.gather(*self._tunnels, return_exceptions=True)
+
+
+class _Tunnel:
+    """Carries bytes both ways until either side ends. ``reader``: the caller's, which is told of an error."""
+
+    def __init__(self, answer: httpx2.Response, far: socket.socket) -> None:
+        self._answer, self._far = answer, far
+        self._stream: httpcore2.AsyncNetworkStream = answer.extensions["network_stream"]
+        self._frames = Connection(ConnectionType.CLIENT)
+        self._writing = asyncio.Lock()
+        self._loop = asyncio.get_running_loop()
+        self._begun: set[bytes] = set()
+        self._answered = False
+        self.reader: asyncio.Future[asyncio.StreamReader] = self._loop.create_future()
+
+    async def carry(self) -> None:
+        ways = [asyncio.create_task(self._to_pod()), asyncio.create_task(self._from_pod())]
+        try:
+            await asyncio.wait(ways, return_when=asyncio.FIRST_COMPLETED)
+        finally:
+            for way in ways:
+                way.cancel()
+            with self._far:
+                await asyncio.gather(*ways, return_exceptions=True)  # however it broke, the caller sees the connection end
+            await self._answer.aclose()
+
+    async def _to_pod(self) -> None:
+        while piece := await self._loop.sock_recv(self._far, _PIECE):
+            await self._write(self._frames.send(BytesMessage(DATA + piece)))
+
+    async def _from_pod(self) -> None:
+        message = b""
+        while piece := await self._stream.read(_PIECE):
+            self._frames.receive_data(piece)
+            for event in self._frames.events():
+                if isinstance(event, CloseConnection):
+                    return
+                if isinstance(event, Ping):
+                    await self._write(self._frames.send(event.response()))
+                elif isinstance(event, BytesMessage):
+                    message += event.data
+                    if event.message_finished:
+                        await self._deliver(message[:1], message[1:])
+                        message = b""
+
+    async def _deliver(self, channel: bytes, data: bytes) -> None:
+        if channel not in self._begun:
+            self._begun.add(channel)
+            data = data[2:]
+        if data and channel == DATA:
+            self._answered = True
+            await self._loop.sock_sendall(self._far, data)
+        elif data and not self._answered:  # a later error would take away what the caller has not read yet
+            (await self.reader).set_exception(ConnectionRefusedError(data.decode(errors="replace")))
+
+    async def _write(self, data: bytes) -> None:
+        async with self._writing:
+            await self._stream.write(data)

@@ -1,0 +1,68 @@
+"""The kinds of objects that are used, and where the API server keeps them. Objects stay the JSON that they are there."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from typing import Any, Final
+from urllib.parse import quote
+
+Object = dict[str, Any]
+
+
+@dataclass(frozen=True, slots=True)
+class ApiResource:
+    """One kind of object. ``version`` is with its group, as in ``apiVersion``."""
+
+    version: str
+    kind: str
+    plural: str
+
+    @property
+    def group(self) -> str:
+        return self.version.rpartition("/")[0]
+
+    def path(self, namespace: str = "", name: str = "", below: str = "") -> str:
+        parts = (*(("namespaces", namespace) if namespace else ()), self.plural, name, below)
+        return "/".join((group_path(self.version), *(quote(part, safe=":") for part in parts if part)))
+
+    def new(self, metadata: Object, **fields: object) -> Object:
+        return {"apiVersion": self.version, "kind": self.kind, "metadata": metadata, **fields}
+
+
+def group_path(version: str) -> str:
+    return f"/apis/{version}" if "/" in version else f"/api/{version}"
+
+
+PODS: Final = ApiResource("v1", "Pod", "pods")
+EVENTS: Final = ApiResource("v1", "Event", "events")
+NAMESPACES: Final = ApiResource("v1", "Namespace", "namespaces")
+LEASES: Final = ApiResource("coordination.k8s.io/v1", "Lease", "leases")
+ACCESS_REVIEWS: Final = ApiResource("authorization.k8s.io/v1", "SelfSubjectAccessReview", "selfsubjectaccessreviews")
+POD_METRICS: Final = ApiResource("metrics.k8s.io/v1beta1", "PodMetrics", "pods")
+POD_CHAOS: Final = ApiResource("chaos-mesh.org/v1alpha1", "PodChaos", "podchaos")
+NETWORK_CHAOS: Final = ApiResource("chaos-mesh.org/v1alpha1", "NetworkChaos", "networkchaos")
+POD_NETWORKS: Final = ApiResource("chaos-mesh.org/v1alpha1", "PodNetworkChaos", "podnetworkchaos")
+WORKLOADS: Final = {
+    "statefulset": ApiResource("apps/v1", "StatefulSet", "statefulsets"),
+    "deployment": ApiResource("apps/v1", "Deployment", "deployments"),
+}
+
+
+def at(found: Any, path: str, default: Any = None) -> Any:
+    """What stands at ``status.podIP``. The API server leaves out whatever is empty."""
+    for key in path.split("."):
+        found = found.get(key) if isinstance(found, dict) else None
+    return default if found is None else found
+
+
+def name_of(found: Object) -> str:
+    return str(found["metadata"]["name"])
+
+
+def timestamp(seconds: float) -> str:
+    return datetime.fromtimestamp(seconds, UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
+
+
+def seconds_of(stamp: str) -> float:
+    return datetime.fromisoformat(stamp).timestamp()

@@ -1,0 +1,126 @@
+"""A whole fake cluster on loopback, with TLS, and kubeconfigs that lead to it."""
+
+from __future__ import annotations
+
+import asyncio
+import base64
+import copy
+import json
+import secrets
+import ssl
+from collections.abc import AsyncIterator, Iterable
+from contextlib import asynccontextmanager
+from pathlib import Path
+
+from meshkit_chaos.clock import SystemClock, ulid
+from meshkit_chaos.environments.kinds.kubernetes.client.resources import NAMESPACES, Object, at, name_of
+from meshkit_chaos.environments.kinds.kubernetes.fake.admission import ADMINISTRATOR, check_schema
+from meshkit_chaos.environments.kinds.kubernetes.fake.api_server import OF_THE_CLUSTER, FakeApiServer
+from meshkit_chaos.environments.kinds.kubernetes.fake.behaviour import ClusterBehaviour
+from meshkit_chaos.environments.kinds.kubernetes.fake.chaos_mesh import FakeChaosMesh
+from meshkit_chaos.environments.kinds.kubernetes.fake.node import FakeNode, status_of
+from meshkit_chaos.environments.kinds.kubernetes.fake.store import ClusterObjects
+from meshkit_chaos.environments.kinds.kubernetes.own_namespace import NAMESPACE_PREFIX
+from meshkit_chaos.environments.kinds.process.certificates.authority import Pair, Validity, issue, new_authority
+from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
+from meshkit_chaos.environments.protocol import Environment
+from meshkit_chaos.scenario.environment import EnvironmentDescription
+
+
+class FakeCluster:
+    """``backing``: a deployed environment whose members become pods. ``folder`` takes certificates and kubeconfigs."""
+
+    def __init__(self, backing: Environment, folder: Path, behaviour: ClusterBehaviour | None = None) -> None:
+        self.behaviour = behaviour or ClusterBehaviour()
+        self.objects = ClusterObjects(self.behaviour)
+        self.node = FakeNode(self.objects, backing)
+        self.chaos_mesh = FakeChaosMesh(self.objects, self.node)
+        self.server = FakeApiServer(self.objects, self.node)
+        self.url = ""
+        self._folder = folder
+        self._valid = Validity(begins=self.objects.now() - 3600, ends=self.objects.now() + 30 * 86400)
+        self.authority = new_authority(self._valid, "ec")
+
+    def certificate(self, *names: str) -> Pair:
+        """Of a user too, who is known by the first name."""
+        return issue(self.authority, names=names, valid=self._valid, kind="ec")
+
+    def token(self, user: str = ADMINISTRATOR) -> str:
+        token = secrets.token_urlsafe()
+        self.server.users[token] = user
+        return token
+
+    def kubeconfig(self, user: str = ADMINISTRATOR) -> Path:
+        cluster = {"server": self.url, "certificate-authority-data": base64.b64encode(self.authority.cert.encode()).decode()}
+        config = {
+            "current-context": "fake",
+            "contexts": [{"name": "fake", "context": {"cluster": "fake", "user": user}}],
+            "clusters": [{"name": "fake", "cluster": cluster}],
+            "users": [{"name": user, "user": {"token": self.token(user)}}],
+        }
+        path = self._folder / f"{user.rpartition(':')[2]}.kubeconfig"
+        path.touch(mode=0o600)
+        path.write_text(json.dumps(config, indent=2), encoding="utf-8")
+        return path
+
+    async def apply(self, manifests: Iterable[Object], namespace: str) -> None:
+        """Create them, and their namespaces, and wait until all pods are ready."""
+        for one in copy.deepcopy(list(manifests)):
+            check_schema(one)
+            if not one["kind"].startswith(OF_THE_CLUSTER):
+                home = one["metadata"].setdefault("namespace", namespace)
+                if self.objects.find(NAMESPACES.kind, "", home) is None:
+                    self.objects.create(NAMESPACES.new({"name": home}))
+            self.objects.create(one)
+        await self.objects.until(lambda: not self._not_ready())
+
+    def _not_ready(self) -> int:
+        wanted = sum(at(one, "spec.replicas", 1) for kind in ("StatefulSet", "Deployment") for one in self.objects.all(kind))
+        return max(0, int(wanted - sum(status_of(pod)["ready"] for pod in self.node.pods.values())))
+
+    async def left_behind(self) -> list[str]:
+        """What is still there of runs: among the objects, and truly, on the members behind the pods."""
+        left = [
+            f"{one['kind']} {name_of(one)}"
+            for one in self.objects.all()
+            if one["kind"] in {"Lease", "PodChaos", "NetworkChaos"}
+            or (one["kind"] == "PodNetworkChaos" and one["spec"])
+            or at(one, "spec.hostPID")
+            or name_of(one).startswith(NAMESPACE_PREFIX)
+        ]
+        for member, state in (await self.node.backing.observe()).items():
+            if state.paused or state.layers or state.conditions or (member in self.node.pods and not state.up):
+                left.append(f"{member} is {state}")
+        return left + ([f"{missing} pods are not ready"] if (missing := self._not_ready()) else [])
+
+    @asynccontextmanager
+    async def serving(self) -> AsyncIterator[FakeCluster]:
+        own, pem = self.certificate("kubernetes", "127.0.0.1"), self._folder / "api-server.pem"
+        pem.touch(mode=0o600)
+        pem.write_text(own.cert + own.key, encoding="ascii")
+        tls = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cadata=self.authority.cert)
+        tls.load_cert_chain(pem)
+        tls.verify_mode = ssl.CERT_OPTIONAL
+        listening = await asyncio.start_server(
+            lambda *streams: self.objects.spawn(self.server.serve(*streams)), "127.0.0.1", 0, ssl=tls
+        )
+        self.url = f"https://127.0.0.1:{listening.sockets[0].getsockname()[1]}"
+        try:
+            yield self
+        finally:
+            listening.close()
+            await self.objects.close()
+
+
+@asynccontextmanager
+async def cluster_of_processes(description: EnvironmentDescription, folder: Path) -> AsyncIterator[FakeCluster]:
+    """One whose pods are the members of an environment of kind ``process``, which is deployed and torn down with it."""
+    marker = ulid(SystemClock())
+    backing = ProcessEnvironment.planned(folder / "backing", description, environment_id="backing", marker=marker, given={})
+    try:
+        await backing.deploy()
+        async with FakeCluster(backing, folder).serving() as cluster:
+            yield cluster
+    finally:
+        await backing.teardown()
+        await backing.close()

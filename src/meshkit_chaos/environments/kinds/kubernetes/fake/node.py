@@ -1,0 +1,200 @@
+"""The controllers and the one kubelet of a fake cluster. A pod's first container is a member of another environment."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import copy
+import hashlib
+import ipaddress
+import itertools
+import secrets
+from typing import Final
+
+from meshkit_chaos.environments.kinds.kubernetes.client.resources import EVENTS, PODS, Object, at, name_of, timestamp
+from meshkit_chaos.environments.kinds.kubernetes.fake.store import ClusterObjects, owned_by
+from meshkit_chaos.environments.kinds.kubernetes.levers.limits import amount
+from meshkit_chaos.environments.kinds.kubernetes.levers.pausing import FROZEN, THAWED
+from meshkit_chaos.environments.protocol import Environment
+from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.faults import CpuLimit, Impose, Kill, Lift, Pause, Resume, Start, Stop
+from meshkit_chaos.slo import Duration
+
+STAND_IN: Final = "gcr.io/google-containers/pause:latest"
+FOR_EVER: Final = Duration(24 * 3600 * 10**9)
+_TEMPLATE_HASH: Final = "5d4f8b"
+_ADDRESSES: Final = ipaddress.ip_address("127.42.0.0")
+
+
+def status_of(pod: Object) -> Object:
+    found: Object = at(pod, "status.containerStatuses", [{"state": {}}])[0]
+    return found
+
+
+def runs(pod: Object) -> bool:
+    return "running" in status_of(pod)["state"]
+
+
+class FakeNode:
+    """``pods``: which pod each member of ``backing`` is. Others stay pending. A limit of memory is reported, not enforced."""
+
+    def __init__(self, objects: ClusterObjects, backing: Environment) -> None:
+        self.backing = backing
+        self.pods: dict[str, Object] = {}
+        self.logs: dict[str, str] = {}
+        self._objects = objects
+        self._members = backing.capabilities().members
+        self._numbers = itertools.count(1)
+        objects.controllers.update(StatefulSet=self._keep_replicas, Deployment=self._keep_replicas, Pod=self._run_pod)
+
+    def member_of(self, pod: Object | None) -> str:
+        return next((member for member, one in self.pods.items() if one is pod), "")
+
+    async def crash(self, pod: Object) -> None:
+        if member := self.member_of(pod):
+            await self.backing.pull(Kill(member))
+        self._ended(pod, 137)
+
+    async def _keep_replicas(self, workload: Object) -> None:
+        """A StatefulSet waits until a pod is gone; a Deployment replaces it as soon as it is deleted."""
+        objects, owner, pods = self._objects, workload, dict[int, Object]()
+        if workload["kind"] == "Deployment":
+            metadata = {"name": f"{name_of(workload)}-{_TEMPLATE_HASH}", **owned_by(workload)}
+            owner = objects.create({"apiVersion": "apps/v1", "kind": "ReplicaSet", "metadata": metadata})
+        counts = objects.exists if owner is workload else objects.lives
+
+        def wrong_slots() -> list[int]:
+            return sorted({slot for slot, pod in pods.items() if counts(pod)} ^ set(range(at(workload, "spec.replicas", 1))))
+
+        while objects.lives(workload):
+            for slot in wrong_slots():
+                if slot in pods and counts(pods[slot]):
+                    objects.delete(pods[slot])
+                    continue
+                template = copy.deepcopy(workload["spec"]["template"])
+                template["metadata"]["labels"]["pod-template-hash"] = _TEMPLATE_HASH
+                name = f"{name_of(owner)}-{slot if owner is workload else secrets.token_hex(3)}"
+                metadata = {**template["metadata"], "name": name, **owned_by(owner)}
+                pods[slot] = objects.create(PODS.new(metadata, spec=template["spec"], status={"phase": "Pending"}))
+            await asyncio.sleep(0.02)
+            await objects.until(wrong_slots)
+
+    async def _run_pod(self, pod: Object) -> None:
+        objects, container = self._objects, pod["spec"]["containers"][0]
+        helps = pod["spec"].get("hostPID")
+        await objects.until(lambda: helps or len(self.pods) < len(self._members) or not objects.lives(pod))
+        if objects.lives(pod):
+            pod["spec"]["nodeName"] = "node-1"
+            status = {"name": container["name"], "state": {}, "ready": False, "restartCount": 0, "image": "", "imageID": ""}
+            pod["status"] = {"phase": "Running", "podIP": str(_ADDRESSES + next(self._numbers)), "containerStatuses": [status]}
+            await (self._run_helper(pod) if helps else self._run_member(pod))
+        await objects.until(lambda: not objects.lives(pod))
+        objects.remove(pod)
+
+    async def _run_member(self, pod: Object) -> None:
+        objects, container = self._objects, pod["spec"]["containers"][0]
+        member = next(member for member in self._members if member not in self.pods)
+        self.pods[member] = pod
+        while objects.lives(pod):
+            if container["image"] == STAND_IN:
+                self._enter(pod, {"waiting": {"reason": "ErrImagePull"}})
+                await objects.until(lambda: container["image"] != STAND_IN or not objects.lives(pod))
+                continue
+            await self._run_container(pod, member)
+            if objects.lives(pod):
+                await asyncio.sleep(objects.behaviour.restarts_after_s)
+        del self.pods[member]
+
+    async def _run_container(self, pod: Object, member: str) -> None:
+        """Until it crashes, its image is changed, or its pod is deleted."""
+        objects, container = self._objects, pod["spec"]["containers"][0]
+        image = container["image"]
+        starting = objects.spawn(self._start(member))
+        await self._until_up(member)
+        self._started(pod, image)
+        tasks = [starting, objects.spawn(self._probe(pod, starting)), objects.spawn(self._follow_resizes(pod, member))]
+        await objects.until(lambda: not (runs(pod) and objects.lives(pod) and container["image"] == image))
+        for task in tasks:
+            task.cancel()
+        with contextlib.suppress(EnvironmentProblem):  # the grace period is over
+            await self.backing.pull(Stop(member))
+        await self.backing.pull(Kill(member))
+        self._ended(pod, 0)
+
+    async def _start(self, member: str) -> None:
+        while True:
+            with contextlib.suppress(EnvironmentProblem):
+                return await self.backing.pull(Start(member))
+            await asyncio.sleep(1)
+
+    async def _until_up(self, member: str) -> None:
+        while True:
+            await asyncio.sleep(0.02)
+            with contextlib.suppress(EnvironmentProblem):  # a busy machine answers late
+                if (await self.backing.observe())[member].up:
+                    return
+
+    async def _probe(self, pod: Object, starting: asyncio.Task[None]) -> None:
+        await starting
+        status_of(pod)["ready"] = runs(pod)
+        self._objects.touch(pod)
+
+    async def _follow_resizes(self, pod: Object, member: str) -> None:
+        container, status = pod["spec"]["containers"][0], status_of(pod)
+        while True:
+            await self._objects.until(lambda: container.get("resources", {}) != status["resources"])
+            resources = copy.deepcopy(container["resources"])
+            share = float(amount(at(resources, "limits.cpu", "1")))
+            limit = Impose(member=member, condition=CpuLimit(share=share), layer="resize", lasting=FOR_EVER)
+            with contextlib.suppress(EnvironmentProblem):  # not every machine hands out control groups
+                await self.backing.pull(limit if share < 1 else Lift(member=member, condition="limit-cpu", layer="resize"))
+            status["resources"] = resources
+            self._objects.touch(pod)
+
+    async def _run_helper(self, helper: Object) -> None:
+        """What ``pause.sh`` does."""
+        objects, container = self._objects, helper["spec"]["containers"][0]
+        *_, wanted, seconds = container["command"]
+        await asyncio.sleep(objects.behaviour.injects_after_s)
+        members = [member for member, pod in self.pods.items() if status_of(pod).get("containerID", "").endswith(wanted)]
+        self._started(helper, container["image"])
+        for member in members:
+            if int(seconds):
+                await self.backing.pull(Pause(member))
+                self.logs[helper["metadata"]["uid"]] = f"{FROZEN}\n"
+                await self._while_it_runs(helper, until=objects.now() + int(seconds))
+            if runs(helper):
+                await self.backing.pull(Resume(member))
+        self._ended(helper, 0, message=THAWED)
+
+    async def _while_it_runs(self, pod: Object, *, until: float) -> None:
+        await self._objects.until(lambda: self._objects.now() >= until or not (runs(pod) and self._objects.lives(pod)))
+
+    def _started(self, pod: Object, image: str) -> None:
+        status = status_of(pod)
+        status.update(
+            restartCount=status["restartCount"] + ("containerID" in status),
+            containerID=f"containerd://{secrets.token_hex(32)}",
+            image=image,
+            imageID=f"sha256:{hashlib.sha256(image.encode()).hexdigest()}",
+            resources=copy.deepcopy(pod["spec"]["containers"][0].get("resources", {})),
+        )
+        self._enter(pod, {"running": {"startedAt": timestamp(self._objects.now())}})
+        if self._objects.lives(pod):
+            about = {"involvedObject": {"name": name_of(pod)}, "type": "Normal", "reason": "Started", "message": image}
+            self._objects.create(EVENTS.new({"name": f"started-{next(self._numbers)}", **owned_by(pod)}, **about))
+
+    def _ended(self, pod: Object, code: int, **more: str) -> None:
+        if runs(pod):
+            status = status_of(pod)
+            self._enter(
+                pod,
+                {"terminated": {"exitCode": code, "containerID": status["containerID"], **status["state"]["running"], **more}},
+            )
+
+    def _enter(self, pod: Object, state: Object) -> None:
+        status = status_of(pod)
+        if "terminated" in status["state"]:
+            status["lastState"] = status["state"]
+        status.update(state=state, ready=False)
+        self._objects.touch(pod)

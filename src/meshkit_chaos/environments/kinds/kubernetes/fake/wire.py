@@ -1,0 +1,98 @@
+"""One request to the fake API server, and the three forms of its answer: a body, a stream of lines, a port-forward."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+from collections.abc import AsyncIterator, Awaitable, Callable
+from email.utils import formatdate
+from http import HTTPStatus
+from urllib.parse import parse_qsl, urlsplit
+
+from wsproto import ConnectionType, WSConnection
+from wsproto.events import AcceptConnection, BytesMessage, CloseConnection
+
+from meshkit_chaos.environments.kinds.kubernetes.client.port_forward import DATA, ERROR, PROTOCOL
+from meshkit_chaos.environments.kinds.kubernetes.client.resources import Object
+from meshkit_chaos.network.lab import Streams
+
+
+class ApiExchange:
+    """Names of headers are in small letters. ``now`` is the server's clock."""
+
+    def __init__(self, head: bytes, streams: Streams, now: float) -> None:
+        self._head, self._now = head, now
+        self._reader, self._writer = streams
+        first, *lines = head.decode("latin-1").strip().split("\r\n")
+        self.method, self.target, _ = first.split(" ")
+        self.headers = {name.lower(): value.strip() for name, _, value in (line.partition(":") for line in lines)}
+        self.path, self.query = urlsplit(self.target).path, dict(parse_qsl(urlsplit(self.target).query))
+        self.content = b""
+
+    @classmethod
+    async def read(cls, streams: Streams, now: Callable[[], float]) -> ApiExchange:
+        exchange = cls(await streams[0].readuntil(b"\r\n\r\n"), streams, now())
+        exchange.content = await streams[0].readexactly(int(exchange.headers.get("content-length", 0)))
+        return exchange
+
+    @property
+    def body(self) -> Object:
+        return dict(json.loads(self.content or "{}"))
+
+    @property
+    def common_name(self) -> str:
+        """Of the client's certificate, if it showed one."""
+        subject = (self._writer.get_extra_info("peercert") or {}).get("subject", ())
+        return next((str(value) for part in subject for key, value in part if key == "commonName"), "")
+
+    @property
+    def abandoned(self) -> bool:
+        return self._reader.at_eof() or self._writer.is_closing()
+
+    def answer(self, body: Object | bytes, status: int = 200, headers: dict[str, str] | None = None) -> None:
+        content = body if isinstance(body, bytes) else json.dumps(body).encode()
+        if not self._writer.is_closing():
+            self._writer.write(self._opening(status, {"Content-Length": str(len(content)), **(headers or {})}) + content)
+
+    def _opening(self, status: int, headers: dict[str, str]) -> bytes:
+        headers = {"Content-Type": "application/json", "Date": formatdate(self._now, usegmt=True), **headers}
+        lines = [f"HTTP/1.1 {status} {HTTPStatus(status).phrase}", *(f"{name}: {value}" for name, value in headers.items())]
+        return "\r\n".join((*lines, "", "")).encode("latin-1")
+
+    async def stream(self, events: AsyncIterator[Object]) -> None:
+        self._writer.write(self._opening(200, {"Connection": "close"}))
+        async for event in events:
+            self._writer.write(json.dumps(event).encode() + b"\n")
+        self._writer.close()
+
+    async def forward(self, port: int, connect: Callable[[], Awaitable[Streams]]) -> None:
+        socket = WSConnection(ConnectionType.SERVER)
+        socket.receive_data(self._head)
+        next(socket.events())
+        self._writer.write(socket.send(AcceptConnection(subprotocol=PROTOCOL)))
+        for channel in (DATA, ERROR):
+            self._writer.write(socket.send(BytesMessage(channel + port.to_bytes(2, "little"))))
+        try:
+            reader, writer = await connect()
+            inwards = asyncio.create_task(self._carry_in(socket, writer))
+            try:
+                while (piece := await reader.read(32768)) and not self.abandoned:
+                    self._writer.write(socket.send(BytesMessage(DATA + piece)))
+            finally:
+                inwards.cancel()
+                writer.close()
+        except OSError as error:
+            self._writer.write(socket.send(BytesMessage(ERROR + f"error forwarding port {port}: {error}".encode())))
+        self._writer.write(socket.send(CloseConnection(1000)))
+        self._writer.close()
+
+    async def _carry_in(self, socket: WSConnection, writer: asyncio.StreamWriter) -> None:
+        begins = True
+        with contextlib.closing(writer), contextlib.suppress(OSError):
+            while piece := await self._reader.read(32768):
+                socket.receive_data(piece)
+                for event in socket.events():
+                    if isinstance(event, BytesMessage) and event.data:
+                        writer.write(event.data[1:] if begins else event.data)
+                        begins = event.message_finished

@@ -1,0 +1,113 @@
+"""End a member's process, and keep it down until it is let go.
+
+Deleting a pod is never a crash, even without a grace period: the process gets SIGTERM first. So a crash is Chaos Mesh's
+``container-kill``. Kubernetes starts whatever has ended again at once, so to stay down a member needs ``pod-failure``, which
+swaps the pod's images, or a smaller workload.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final
+
+from meshkit_chaos.environments.kinds.kubernetes.client.api import DRY_RUN
+from meshkit_chaos.environments.kinds.kubernetes.client.resources import POD_CHAOS, PODS, WORKLOADS, Object, at
+from meshkit_chaos.environments.kinds.kubernetes.levers.chaos_objects import ChaosObjects, selecting, whole_seconds
+from meshkit_chaos.environments.kinds.kubernetes.levers.scope import MeshScope, in_time, side_by_side
+from meshkit_chaos.environments.kinds.kubernetes.pods import MemberPod
+from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.slo import Duration
+
+_KILLED: Final = 137
+_REPLICAS: Final = "replicas"
+"""The Lease's note of a StatefulSet that was scaled down by one: ``name=3``."""
+
+
+class PodEnding:
+    """``held``: for how long at most the member stays down; None lets Kubernetes bring it back at once."""
+
+    def __init__(self, scope: MeshScope) -> None:
+        self._scope = scope
+        self._chaos = ChaosObjects(scope, POD_CHAOS)
+
+    async def crash(self, member: str, *, held: Duration | None) -> None:
+        pod = (await self._scope.pods.look()).get(member)
+        if pod is None or not pod.running:
+            return
+        await self._inject("crash", member, pod, {"action": "container-kill", "containerNames": [pod.container]})
+        if held is not None:
+            await self._hold(member, pod, held)
+        await self._until_ended(member, pod, stays=held is not None)
+        if (status := exit_status(self._scope.pods.last.get(member), of=pod)) not in {None, _KILLED}:
+            raise EnvironmentProblem(f"{member} ended with status {status}, not by SIGKILL ({_KILLED}): that was no crash")
+
+    async def stop(self, member: str, *, held: Duration | None) -> None:
+        scope = self._scope
+        pod = (await scope.pods.look()).get(member)
+        if pod is None or not pod.running:
+            return
+        if scope.mesh.stop_by == "eviction":  # where the pod stays, its disruption budget is asked all the same
+            await self._evict(pod, DRY_RUN if held is not None else {})
+        elif held is None:
+            await scope.api.delete(PODS.path(scope.namespace, pod.name), uid=pod.uid)
+        if held is not None:
+            await (
+                self._scale_down(member)
+                if scope.mesh.stop_by == "scaling"
+                else self._hold(member, pod, held + scope.ends_within)
+            )
+        await self._until_ended(member, pod, stays=held is not None)
+
+    async def let_go(self, member: str = "") -> None:
+        """Of one member, or of all."""
+        await side_by_side(map(self._chaos.remove, await self._chaos.of(member)))
+        if member in {"", self._scope.pods.members[-1]}:
+            await self._scale_back()
+
+    async def _hold(self, member: str, pod: MemberPod, held: Duration) -> None:
+        await self._inject("hold", member, pod, {"action": "pod-failure", "duration": whole_seconds(held)})
+
+    async def _inject(self, what: str, member: str, pod: MemberPod, spec: Object) -> None:
+        metadata = self._scope.metadata(what, member, pod=pod.uid)
+        await self._chaos.inject(metadata, {**spec, **selecting(self._scope.namespace, [pod.name])})
+
+    async def _evict(self, pod: MemberPod, query: Mapping[str, str]) -> None:
+        eviction = {
+            "apiVersion": "policy/v1",
+            "kind": "Eviction",
+            "metadata": {"name": pod.name},
+            "deleteOptions": {"preconditions": {"uid": pod.uid}},
+        }
+        await self._scope.api.create(PODS.path(self._scope.namespace, pod.name, "eviction"), eviction, query)
+
+    async def _until_ended(self, member: str, old: MemberPod, *, stays: bool) -> None:
+        def ended(pod: MemberPod | None) -> bool:
+            return pod is None or not pod.running or (not stays and pod.identity != old.identity)
+
+        hint = "`stop_within` must be longer than the pod's terminationGracePeriodSeconds"
+        async with in_time(self._scope.ends_within, f"{member} did not end", hint=hint):
+            await self._scope.pods.until(member, ended)
+
+    async def _scale_down(self, member: str) -> None:
+        scope, members = self._scope, self._scope.pods.members
+        scale = await scope.api.get(f"{scope.pods.path}/scale")
+        if member != members[-1] or at(scale, "spec.replicas") != len(members):
+            raise EnvironmentProblem(f"scaling {scope.mesh.workload} down by one would stop another pod than that of {member}")
+        await scope.lease.renew({_REPLICAS: f"{scope.mesh.workload}={len(members)}"})
+        await scope.api.patch(f"{scope.pods.path}/scale", {"spec": {"replicas": len(members) - 1}})
+
+    async def _scale_back(self) -> None:
+        """Unless somebody has chosen another size since."""
+        scope = self._scope
+        name, _, replicas = (await scope.lease.notes()).get(_REPLICAS, "").partition("=")
+        if replicas.isdecimal():
+            path = WORKLOADS["statefulset"].path(scope.namespace, name, "scale")
+            if (scale := await scope.api.find(path)) is not None and at(scale, "spec.replicas", 0) == int(replicas) - 1:
+                await scope.api.patch(path, {"spec": {"replicas": int(replicas)}})
+            await scope.lease.renew({_REPLICAS: ""})
+
+
+def exit_status(now: MemberPod | None, *, of: MemberPod) -> int | None:
+    """How the process of an earlier look has ended; None where the pod does not remember."""
+    ends = [at(now.status, f"{when}.terminated", {}) for when in ("state", "lastState")] if now is not None else []
+    return next((int(end["exitCode"]) for end in ends if end.get("containerID") == of.status["containerID"]), None)

@@ -1,0 +1,164 @@
+"""Less processor or memory for a member, by resizing its pod in place.
+
+A resize has no duration and no owner, so what the container had is noted in the Lease first. The proof is the limit that the
+kubelet reports, not the one that was asked for.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections.abc import Mapping
+from decimal import Decimal
+from typing import Final
+
+import msgspec
+from msgspec import Struct, structs
+
+from meshkit_chaos.environments.kinds.kubernetes.client.resources import POD_METRICS, PODS, Object, at
+from meshkit_chaos.environments.kinds.kubernetes.levers.scope import MeshScope, in_time
+from meshkit_chaos.environments.kinds.kubernetes.pods import MemberPod
+from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.faults import CpuLimit, MemoryLimit, Reading
+
+_NOTE: Final = "limits-"
+_QUANTITY: Final = re.compile(r"(.*?)([numkMGTPE]|[KMGTPE]i)?")
+_FACTORS: Final = {
+    **{suffix: Decimal(1000) ** power for power, suffix in enumerate(("n", "u", "m", "", *"kMGTPE"), start=-3)},
+    **{f"{letter}i": Decimal(1024) ** power for power, letter in enumerate("KMGTPE", start=1)},
+}
+_STEP: Final = {"cpu": Decimal("0.001"), "memory": Decimal(2**16)}
+"""The least difference that counts: a thousandth of a processor, and the largest page."""
+Resources = dict[str, dict[str, str]]
+
+
+def amount(quantity: str) -> Decimal:
+    """``100m`` or ``64Mi`` as processors or bytes."""
+    found = _QUANTITY.fullmatch(quantity)
+    assert found is not None
+    return Decimal(found[1]) * _FACTORS[found[2] or ""]
+
+
+class _Resized(Struct, frozen=True, kw_only=True):
+    """``layers``: of each, the resource and its limit."""
+
+    member: str
+    pod: str
+    uid: str
+    container: str
+    before: Resources
+    layers: dict[str, tuple[str, Decimal]] = {}
+
+
+def lowered(before: Resources, limits: Mapping[str, Decimal]) -> Resources:
+    """A pod's QoS class may not change: a request that equalled its limit still does, and one below it stays below."""
+    after = {side: dict(amounts) for side, amounts in before.items()}
+    for resource, limit in limits.items():
+        request, old = amount(before["requests"][resource]), amount(before["limits"][resource])
+        if limit < old:
+            after["limits"][resource] = f"{limit:f}"
+            after["requests"][resource] = f"{limit if request == old else min(request, limit - _STEP[resource]):f}"
+    return after
+
+
+def cannot_limit(container: Object, resource: str) -> str:
+    if at(container, f"resources.limits.{resource}") is None:
+        return f"the container {container['name']} has no limit of {resource}, and one that is added can never be taken away"
+    if {"resourceName": resource, "restartPolicy": "RestartContainer"} in container.get("resizePolicy", ()):
+        return f"the resizePolicy of the container {container['name']} restarts it when its {resource} changes"
+    return ""
+
+
+class PodLimits:
+    """Of several layers the strictest holds."""
+
+    def __init__(self, scope: MeshScope) -> None:
+        self._scope = scope
+        self._changing = {member: asyncio.Lock() for member in ("", *scope.pods.members)}
+
+    async def impose(self, member: str, condition: CpuLimit | MemoryLimit, layer: str) -> None:
+        async with self._changing[member]:
+            pod = await self._scope.pods.of(member)
+            resource = "cpu" if isinstance(condition, CpuLimit) else "memory"
+            if reason := cannot_limit(pod.spec, resource):
+                raise EnvironmentProblem(reason)
+            before = {side: pod.spec["resources"][side] for side in ("requests", "limits")}
+            untouched = _Resized(member=member, pod=pod.name, uid=pod.uid, container=pod.container, before=before)
+            known = next((one for one in await self._noted() if one.uid == pod.uid), untouched)
+            limit = round(await self._wanted(pod, condition) / _STEP[resource]) * _STEP[resource]
+            if limit >= amount(had := known.before["limits"][resource]):
+                raise EnvironmentProblem(f"{member} has a limit of {had} of {resource} anyway: {limit:f} takes nothing away")
+            resized = structs.replace(known, layers={**known.layers, layer: (resource, limit)})
+            await self._note(resized)
+            await self._resize(resized)
+
+    async def lift(self, member: str = "", layer: str = "") -> None:
+        """One layer of one member, or all."""
+        async with self._changing[member]:
+            for known in await self._noted():
+                if member in {"", known.member}:
+                    rest = structs.replace(
+                        known, layers={name: one for name, one in known.layers.items() if layer not in {"", name}}
+                    )
+                    await self._resize(rest)
+                    await self._note(rest)
+
+    async def readings(self, pods: Mapping[str, MemberPod]) -> dict[str, dict[str, Reading]]:
+        """By member and layer. A pod that was replaced has its template's limits again."""
+        noted = {one.uid: one for one in await self._noted()}
+        return {
+            member: {layer: _reading(pod, resource) for layer, (resource, _) in noted[pod.uid].layers.items()}
+            for member, pod in pods.items()
+            if pod.uid in noted
+        }
+
+    async def _wanted(self, pod: MemberPod, condition: CpuLimit | MemoryLimit) -> Decimal:
+        if isinstance(condition, CpuLimit):
+            return Decimal(condition.share)
+        measured = await self._scope.api.find(POD_METRICS.path(self._scope.namespace, pod.name))
+        for one in at(measured, "containers", ()):
+            if one["name"] == pod.container:
+                return amount(one["usage"]["memory"]) * Decimal(1 + condition.growth) + condition.more
+        raise EnvironmentProblem(f"metrics-server has not measured pod {pod.name} yet; give the steady state a minute")
+
+    async def _noted(self) -> list[_Resized]:
+        notes = await self._scope.lease.notes()
+        try:
+            return [msgspec.json.decode(text, type=_Resized) for key, text in notes.items() if key.startswith(_NOTE)]
+        except msgspec.MsgspecError as error:
+            hint = "put the limits of the pods right by hand, then delete the Lease"
+            raise EnvironmentProblem(f"a note of limits in the Lease cannot be read: {error}", hint=hint) from None
+
+    async def _note(self, resized: _Resized) -> None:
+        await self._scope.lease.renew({_NOTE + resized.uid: msgspec.json.encode(resized).decode() if resized.layers else ""})
+
+    async def _resize(self, resized: _Resized) -> None:
+        api, pods = self._scope.api, PODS.path(self._scope.namespace)
+        path = PODS.path(self._scope.namespace, resized.pod)
+        if at(await api.find(path), "metadata.uid") != resized.uid:
+            return
+        resources = lowered(
+            resized.before, dict(sorted(resized.layers.values(), reverse=True))
+        )  # the least comes last, and stays
+        await api.patch(f"{path}/resize", {"spec": {"containers": [{"name": resized.container, "resources": resources}]}})
+        said: list[str] = []
+
+        def done(found: Object | None) -> bool:
+            if found is None or not (pod := MemberPod(found, resized.container)).running or pod.uid != resized.uid:
+                return True
+            said[:] = [one.get("message", "") for one in at(found, "status.conditions", ()) if "Resize" in one["type"]]
+            return all(_limit(pod, name) == amount(limit) for name, limit in resources["limits"].items() if name in _STEP)
+
+        async with in_time(self._scope.patience, f"the kubelet did not resize pod {resized.pod}", lambda: "; ".join(said)):
+            await api.until_one(pods, resized.pod, done)
+
+
+def _limit(pod: MemberPod, resource: str) -> Decimal:
+    return amount(at(pod.status, f"resources.limits.{resource}", "0"))
+
+
+def _reading(pod: MemberPod, resource: str) -> Reading:
+    limit = float(_limit(pod, resource))
+    if resource == "cpu":
+        return Reading(lever="limit-cpu", figures={"share at most": limit, "processes outside": 0})
+    return Reading(lever="limit-memory", figures={"bytes at most": limit, "processes outside": 0})

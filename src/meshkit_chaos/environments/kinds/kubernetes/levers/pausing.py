@@ -1,0 +1,134 @@
+"""Freeze a member by a helper pod on its node, which runs ``pause.sh``.
+
+From inside its own container the first process cannot be stopped. The helper sees the node's processes, says what it saw of
+their states, and thaws them when it is deleted or its own time is over.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import re
+from collections.abc import Mapping
+from importlib.resources import files
+from typing import Final
+
+from meshkit_chaos.environments.kinds.kubernetes.client.resources import PODS, Object, at, name_of
+from meshkit_chaos.environments.kinds.kubernetes.levers.scope import MeshScope, in_time, noted, side_by_side
+from meshkit_chaos.environments.kinds.kubernetes.pods import MemberPod
+from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.slo import Duration
+
+FROZEN: Final = "frozen"
+THAWED: Final = "thawed"
+SCRIPT: Final = files(__package__).joinpath("pause.sh").read_text(encoding="utf-8")
+_CONTAINER: Final = "helper"
+_CONTAINER_ID: Final = re.compile(r"[0-9a-f]{32,}")
+_LOOK_EVERY_S: Final = 0.05
+
+
+def helper_pod(metadata: Object, *, image: str, node: str, container_id: str, seconds: int) -> Object:
+    """With the one capability that it needs, and no account."""
+    if not _CONTAINER_ID.fullmatch(container_id):  # a shorter text would be found in other containers' groups, too
+        raise EnvironmentProblem(f"{container_id!r} is not the id of a container; expected 32 or more hexadecimal digits")
+    container = {
+        "name": _CONTAINER,
+        "image": image,
+        "command": ["sh", "-c", SCRIPT, "pause.sh", container_id, str(seconds)],
+        "resources": {"requests": {"cpu": "10m", "memory": "16Mi"}, "limits": {"cpu": "500m", "memory": "64Mi"}},
+        "securityContext": {
+            "runAsUser": 0,
+            "allowPrivilegeEscalation": False,
+            "readOnlyRootFilesystem": True,
+            "capabilities": {"drop": ["ALL"], "add": ["KILL"]},
+        },
+    }
+    spec = {
+        "nodeName": node,
+        "hostPID": True,
+        "restartPolicy": "Never",
+        "automountServiceAccountToken": False,
+        "tolerations": [{"operator": "Exists"}],
+        "containers": [container],
+    }
+    no_sidecar = {"sidecar.istio.io/inject": "false", "linkerd.io/inject": "disabled"}
+    return PODS.new({**metadata, "annotations": {**metadata.get("annotations", {}), **no_sidecar}}, spec=spec)
+
+
+def _ended(helper: Object) -> Object:
+    return dict(at(MemberPod(helper, _CONTAINER).status, "state.terminated", {}))
+
+
+def _left_frozen(helper: Object) -> bool:
+    """Whether it was killed before it could thaw, or could not."""
+    ended = _ended(helper)
+    return bool(ended.get("startedAt")) and (ended["exitCode"] > 128 or FROZEN in ended.get("message", ""))
+
+
+class PodPausing:
+    """Pauses where the document names an image. Helpers that others left are removed in any case."""
+
+    def __init__(self, scope: MeshScope) -> None:
+        self._scope = scope
+        self._helper = scope.mesh.pause_helper
+        self._namespace = scope.mesh.helper_namespace
+        self._path = PODS.path(self._namespace)
+
+    async def pause(self, member: str, *, held: Duration) -> None:
+        assert self._helper is not None
+        scope, pod = self._scope, await self._scope.pods.of(member)
+        if not pod.running or await self.paused({member: pod}):
+            return
+        metadata = scope.metadata("pause", member, container=pod.container_id)
+        if self._namespace != scope.namespace:
+            del metadata["ownerReferences"]  # an owner in another namespace counts as gone
+        node, seconds = pod.found["spec"]["nodeName"], math.ceil(held.seconds)
+        wanted = helper_pod(metadata, image=self._helper.image, node=node, container_id=pod.container_id, seconds=seconds)
+        helper = await scope.api.create(self._path, wanted)
+        try:
+            await self._until_frozen(member, helper)
+        except EnvironmentProblem:
+            await scope.api.delete(f"{self._path}/{name_of(helper)}")
+            raise
+
+    async def _until_frozen(self, member: str, helper: Object) -> None:
+        async with in_time(self._scope.patience, f"{member} was not frozen", lambda: MemberPod(helper, _CONTAINER).trouble):
+            while not await self._freezes(helper := await self._scope.api.get(f"{self._path}/{name_of(helper)}")):
+                if _ended(helper):
+                    said = "; ".join(dict.fromkeys(await self._log(helper))) or MemberPod(helper, _CONTAINER).trouble
+                    raise EnvironmentProblem(f"the helper could not freeze {member}: {said}")
+                await asyncio.sleep(_LOOK_EVERY_S)
+
+    async def paused(self, pods: Mapping[str, MemberPod]) -> frozenset[str]:
+        helpers = await self._scope.api.items(self._path, self._scope.selector()) if self._helper is not None else []
+        frozen = {noted(one, "container") for one in helpers if _left_frozen(one) or await self._freezes(one)}
+        return frozenset(member for member, pod in pods.items() if pod.running and pod.container_id in frozen)
+
+    async def _freezes(self, helper: Object) -> bool:
+        return MemberPod(helper, _CONTAINER).running and (await self._log(helper))[-1:] == [FROZEN]
+
+    async def _log(self, helper: Object) -> list[str]:
+        return (await self._scope.api.log(f"{self._path}/{name_of(helper)}", {"container": _CONTAINER})).decode().splitlines()
+
+    async def resume(self, member: str = "") -> None:
+        """One member, or all."""
+        await side_by_side(map(self._remove, await self._scope.api.items(self._path, self._scope.selector(member))))
+
+    async def _remove(self, helper: Object) -> None:
+        if _left_frozen(helper):
+            await self._thaw_after(helper)
+        await self._scope.api.delete(f"{self._path}/{name_of(helper)}")
+        async with in_time(self._scope.patience, f"the helper pod {name_of(helper)} did not end"):
+            await self._scope.api.until_one(self._path, name_of(helper), lambda found: found is None)
+
+    async def _thaw_after(self, dead: Object) -> None:
+        api, spec = self._scope.api, dead["spec"]
+        metadata = {"generateName": "thaw-", "labels": dead["metadata"]["labels"]}
+        image = self._helper.image if self._helper is not None else spec["containers"][0]["image"]
+        wanted = helper_pod(metadata, image=image, node=spec["nodeName"], container_id=noted(dead, "container"), seconds=0)
+        name = name_of(await api.create(self._path, wanted))
+        try:
+            async with in_time(self._scope.patience, f"{noted(dead, 'member')} was not thawed"):
+                await api.until_one(self._path, name, lambda found: THAWED in _ended(found or {}).get("message", ""))
+        finally:
+            await api.delete(f"{self._path}/{name}")

@@ -1,0 +1,88 @@
+"""Where a mesh is: its settings with their variables filled in, and the cluster that was meant when its state was written.
+
+The state pins context and server, so that an undo never follows a later ``kubectl config use-context`` into another cluster.
+It holds no credential.
+"""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+
+from msgspec import structs
+
+from meshkit_chaos.clock import boot_id
+from meshkit_chaos.environments.kinds.attached.resolving import resolve_attached
+from meshkit_chaos.environments.kinds.driver import EnvironmentRequest
+from meshkit_chaos.environments.kinds.kubernetes.client.kubeconfig import KubeContext, kubeconfig_paths, load_context
+from meshkit_chaos.environments.kinds.kubernetes.own_namespace import namespace_of
+from meshkit_chaos.environments.resolving import document_values, with_variables
+from meshkit_chaos.environments.secrets import anchored
+from meshkit_chaos.environments.state import EnvironmentState
+from meshkit_chaos.environments.templates import render
+from meshkit_chaos.errors import CannotRun, EnvironmentProblem
+from meshkit_chaos.scenario.environment import EnvironmentDescription
+from meshkit_chaos.scenario.kinds.kubernetes.settings import KubernetesMesh, PauseHelper, wrong_namespace
+
+
+def mesh_of(description: EnvironmentDescription, marker: str = "") -> KubernetesMesh:
+    """One that is deployed has a namespace only once it has a marker. Raises CannotRun."""
+    mesh, values = description.settings_as(KubernetesMesh), document_values(description, {})
+
+    def namespace(text: str) -> str:
+        name = render(text, values)
+        if text and (reason := wrong_namespace(name)):
+            raise CannotRun(reason, hint=f"it is made of {text} in {description.path}")
+        return name
+
+    helper, deploy = mesh.pause_helper, mesh.deploy
+    if deploy is not None:
+        beside = Path(description.path).parent
+        deploy = structs.replace(deploy, manifests=tuple(str(beside / render(path, values)) for path in deploy.manifests))
+    return structs.replace(
+        mesh,
+        context=render(mesh.context, values),
+        namespace=namespace(mesh.namespace) if deploy is None else marker and namespace_of(marker),
+        pause_helper=helper and PauseHelper(image=render(helper.image, values), namespace=namespace(helper.namespace)),
+        deploy=deploy,
+    )
+
+
+def new_state(request: EnvironmentRequest) -> EnvironmentState:
+    """Reads the kubeconfig, and asks no cluster. Raises CannotRun."""
+    description = anchored(with_variables(request.description, request.given))
+    mesh = mesh_of(description, request.marker)
+    context = load_context(mesh.context, os.environ)
+    where = {
+        "member.namespace": mesh.namespace,
+        "cluster.kubeconfig": os.pathsep.join(map(str, kubeconfig_paths(os.environ))),
+        "cluster.context": context.name,
+        "cluster.server": context.cluster.server,
+    }
+    of_pod = {name: text for name, text in os.environ.items() if name.startswith("KUBERNETES_SERVICE_")}  # for kubectl
+    specs = resolve_attached(description, given={})
+    return EnvironmentState(
+        id=request.id,
+        marker=request.marker,
+        owner=os.getuid(),
+        boot=boot_id(),
+        data="",
+        description=description,
+        members=tuple(structs.replace(spec, values=spec.values | where, env=of_pod | spec.env) for spec in specs),
+    )
+
+
+def pinned_context(state: EnvironmentState) -> KubeContext:
+    """From the kubeconfig of then, or else from today's: that of a CI job is gone with the job. Raises EnvironmentProblem."""
+    pinned = state.members[0].values
+    name, server = pinned["cluster.context"], pinned["cluster.server"]
+    for variables in ({**os.environ, "KUBECONFIG": pinned["cluster.kubeconfig"]}, os.environ):
+        try:
+            context = load_context(name, variables)
+        except CannotRun as error:
+            why = error.message
+            continue
+        if context.cluster.server == server:
+            return context
+        why = f"the context {context.name!r} leads to {context.cluster.server} now"
+    raise EnvironmentProblem(f"environment {state.id} is in the cluster at {server}, but {why}", hint="set KUBECONFIG")

@@ -1,0 +1,129 @@
+"""What is deployed for a run: files, folders of them, or a kustomization, read into objects for one namespace.
+
+Refuses, with every reason and before anything is created, what would reach beyond that namespace and so outlive it.
+"""
+
+from __future__ import annotations
+
+import re
+import shutil
+from collections.abc import Collection, Iterator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Final
+
+import yaml
+
+from meshkit_chaos.environments.kinds.kubernetes.client.api import KubeApi
+from meshkit_chaos.environments.kinds.kubernetes.client.programs import output_of
+from meshkit_chaos.environments.kinds.kubernetes.client.resources import WORKLOADS, ApiResource, Object, at, name_of
+from meshkit_chaos.environments.kinds.kubernetes.needs import ClusterNeed
+from meshkit_chaos.environments.kinds.kubernetes.preflight import workload_lacks
+from meshkit_chaos.errors import CannotRun
+from meshkit_chaos.scenario.kinds.kubernetes.settings import KubernetesMesh
+
+ANY_NAMESPACE: Final = "meshkit-chaos-namespace"
+"""Stands for the run's namespace anywhere in a manifest. It is a valid name, so ``helm template --namespace`` takes it."""
+_SUFFIXES: Final = (".yaml", ".yml", ".json")
+_KUSTOMIZATIONS: Final = ("kustomization.yaml", "kustomization.yml", "Kustomization")
+_VERSION: Final = re.compile(r"([a-z0-9][a-z0-9.-]*/)?v[a-z0-9]+")
+_FIRST: Final = ("ResourceQuota", "LimitRange", "ServiceAccount", "Secret", "ConfigMap", "Role", "RoleBinding", "Service")
+"""What pods need when they start."""
+_LARGEST: Final = 16 * 2**20
+
+
+@dataclass(frozen=True, slots=True)
+class Manifest:
+    source: Path
+    body: Object
+
+    def __str__(self) -> str:
+        return f"{self.body['kind']} {self.body['metadata']['name']} in {self.source}"
+
+
+class _AsKubectl(yaml.SafeLoader):
+    """Dates, and a lone ``=``, stay the text that they are."""
+
+
+for _tag in ("timestamp", "value", "binary"):
+    _AsKubectl.add_constructor(f"tag:yaml.org,2002:{_tag}", lambda _, node: node.value)
+
+
+async def read_manifests(mesh: KubernetesMesh) -> list[Manifest]:
+    """In the order in which they are created. Raises CannotRun, and EnvironmentProblem where kustomize fails."""
+    found: list[Manifest] = []
+    namespace = mesh.namespace or ANY_NAMESPACE
+    for path in map(Path, mesh.deploy.manifests if mesh.deploy is not None else ()):
+        texts = {path: await _kustomized(path)} if _is_kustomization(path) else _files(path)
+        found += [one for source, text in texts.items() for one in _parsed(source, text.replace(ANY_NAMESPACE, namespace))]
+    return sorted(found, key=lambda one: _FIRST.index(one.body["kind"]) if one.body["kind"] in _FIRST else len(_FIRST))
+
+
+def _is_kustomization(path: Path) -> bool:
+    return path.name in _KUSTOMIZATIONS or any((path / name).is_file() for name in _KUSTOMIZATIONS)
+
+
+async def _kustomized(path: Path) -> str:
+    program = ("kustomize", "build") if shutil.which("kustomize") else ("kubectl", "kustomize")
+    folder = path.parent if path.name in _KUSTOMIZATIONS else path
+    what = f"`{' '.join(program)}` for {folder}"
+    return (await output_of((*program, str(folder)), what=what, variables={}, install="install kubectl or kustomize")).decode()
+
+
+def _files(path: Path) -> dict[Path, str]:
+    if (path / "Chart.yaml").is_file():
+        raise CannotRun(f"{path} is a Helm chart", hint=f"name what `helm template --namespace {ANY_NAMESPACE}` prints of it")
+    texts = {}
+    for file in sorted(one for one in path.rglob("*") if one.suffix in _SUFFIXES) if path.is_dir() else [path]:
+        try:
+            if file.stat().st_size > _LARGEST:
+                raise CannotRun(f"the manifest {file} is larger than {_LARGEST // 2**20} MB")
+            data = file.read_bytes()
+            texts[file] = data.decode("utf-16" if data.startswith((b"\xff\xfe", b"\xfe\xff")) else "utf-8-sig")
+        except OSError as error:
+            hint = "paths below `deploy` are relative to the environment's document"
+            raise CannotRun(f"the manifest {file} cannot be read: {error.strerror}", hint=hint) from None
+        except UnicodeDecodeError:
+            raise CannotRun(f"the manifest {file} is not UTF-8") from None
+    return texts
+
+
+def _parsed(source: Path, text: str) -> Iterator[Manifest]:
+    try:
+        documents: list[Any] = [one for one in yaml.load_all(text, _AsKubectl) if one is not None]
+    except (yaml.YAMLError, RecursionError) as error:  # its own words would quote the line, which may be a Secret's
+        mark = getattr(error, "problem_mark", None)
+        raise CannotRun(f"the manifest {source}{f':{mark.line + 1}' if mark else ''} is not YAML") from None
+    for number, document in enumerate(documents, start=1):
+        for body in at(document, "items", ()) if at(document, "kind") == "List" else [document]:
+            named = all(isinstance(at(body, key), str) for key in ("kind", "metadata.name"))
+            if not named or not _VERSION.fullmatch(str(body.get("apiVersion"))):
+                raise CannotRun(f"document {number} of {source} is no manifest; expected apiVersion, kind and metadata.name")
+            if "install" in at(body, "metadata.annotations", {}).get("helm.sh/hook", "install"):  # not a chart's tests
+                yield Manifest(source, body)
+
+
+async def placed_manifests(
+    api: KubeApi, mesh: KubernetesMesh, needs: Collection[ClusterNeed], *, count: int
+) -> list[tuple[ApiResource, Manifest]]:
+    """Each with the resource that this cluster keeps it as. Raises CannotRun."""
+    manifests, namespace = await read_manifests(mesh), mesh.namespace or ANY_NAMESPACE
+    served = {version: await api.served(version) for version in {one.body["apiVersion"] for one in manifests}}
+    found, reasons = [], []
+    for manifest in manifests:
+        version, kind = manifest.body["apiVersion"], manifest.body["kind"]
+        resource = next((one for one in served[version] if one["kind"] == kind and "/" not in one["name"]), None)
+        if resource is None:
+            reasons.append(f"{manifest}: this cluster knows no {kind} of {version}")
+        elif not resource["namespaced"]:
+            reasons.append(f"{manifest} belongs to the whole cluster and would outlive the run: install it beforehand")
+        elif (other := at(manifest.body, "metadata.namespace") or namespace) != namespace:
+            reasons.append(f"{manifest} is for namespace {other}, not the run's own: leave that out, or write {ANY_NAMESPACE}")
+        else:
+            found.append((ApiResource(version, kind, resource["name"]), manifest))
+    wanted = (WORKLOADS[mesh.workload_kind].kind, mesh.workload)
+    workload = next((one.body for one in manifests if (one.body["kind"], name_of(one.body)) == wanted), None)
+    reasons += workload_lacks(workload, mesh, needs, count=count) if workload else [f"the manifests have no {' '.join(wanted)}"]
+    if reasons:
+        raise CannotRun("; ".join(reasons))
+    return found

@@ -1,0 +1,140 @@
+"""What scenarios need of a cluster, and the rights for each need: one table for roles and for the check before a run."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from enum import Enum
+from typing import Final, NamedTuple
+
+from meshkit_chaos.environments.kinds.kubernetes.client.resources import LEASES, POD_CHAOS, POD_METRICS, WORKLOADS
+from meshkit_chaos.environments.kinds.kubernetes.lease import LEASE_NAME
+from meshkit_chaos.faults import CATALOGUE
+from meshkit_chaos.plan.compiling import fault_steps
+from meshkit_chaos.scenario.environment import EnvironmentDescription
+from meshkit_chaos.scenario.kinds.kubernetes.settings import KubernetesMesh
+from meshkit_chaos.scenario.model import CheckPrerequisite, Scenario
+from meshkit_chaos.slo import Check, HttpCheck, TcpCheck
+
+
+class ClusterNeed(Enum):
+    """The value is what messages call it."""
+
+    LOOKING = "every run"
+    PROXY = "asking members through the proxy"
+    PROXY_POST = "asking members by POST"
+    PORT_FORWARD = "asking members by port-forward"
+    CRASH = "kill"
+    HOLD = "a stop that is held"
+    LINKS = "links"
+    DELETION = "rolling-restart"
+    EVICTION = "stop_by: eviction"
+    SCALING = "stop_by: scaling"
+    PAUSE = "pause"
+    CPU = "cpu-pressure"
+    MEMORY = "memory-pressure"
+    DEPLOYING = "deploy"
+
+
+class AccessRight(NamedTuple):
+    """``namespace`` is empty for the whole cluster. ``name``: only for that one object."""
+
+    namespace: str
+    group: str
+    resource: str
+    verb: str
+    name: str = ""
+
+
+OF_CHAOS_MESH: Final = (ClusterNeed.CRASH, ClusterNeed.HOLD, ClusterNeed.LINKS)
+_CHAOS: Final = POD_CHAOS.group
+_REPLACING: Final = ("", "pods", "delete")
+"""Also the way out where Chaos Mesh cannot take a fault back."""
+_RIGHTS: Final = {
+    ClusterNeed.LOOKING: [
+        ("", "pods", "get list watch"),
+        (LEASES.group, "leases", "create"),
+        *((_CHAOS, resource, "list") for resource in ("podchaos", "networkchaos", "podnetworkchaos")),
+    ],
+    ClusterNeed.PROXY: [("", "pods/proxy", "get")],
+    ClusterNeed.PROXY_POST: [("", "pods/proxy", "create")],
+    ClusterNeed.PORT_FORWARD: [("", "pods/portforward", "get create")],
+    ClusterNeed.CRASH: [(_CHAOS, "podchaos", "create get watch delete"), _REPLACING],
+    ClusterNeed.HOLD: [(_CHAOS, "podchaos", "create get watch delete"), _REPLACING],
+    ClusterNeed.LINKS: [(_CHAOS, "networkchaos", "create get watch delete"), _REPLACING],
+    ClusterNeed.DELETION: [_REPLACING],
+    ClusterNeed.EVICTION: [("", "pods/eviction", "create")],
+    ClusterNeed.SCALING: [("apps", "statefulsets/scale", "get patch")],
+    ClusterNeed.PAUSE: [("", "pods", "create get watch delete"), ("", "pods/log", "get")],
+    ClusterNeed.CPU: [("", "pods/resize", "patch")],
+    ClusterNeed.MEMORY: [("", "pods/resize", "patch"), (POD_METRICS.group, "pods", "get")],
+    ClusterNeed.DEPLOYING: [
+        ("", "namespaces", "create get list watch delete"),
+        ("", "pods/log", "get"),
+        ("", "events", "list"),
+    ],
+}
+_OF_LEVERS: Final = {
+    "kill": ClusterNeed.CRASH,
+    "shape": ClusterNeed.LINKS,
+    "pause": ClusterNeed.PAUSE,
+    "limit-cpu": ClusterNeed.CPU,
+    "limit-memory": ClusterNeed.MEMORY,
+}
+
+
+def rights_for(need: ClusterNeed, mesh: KubernetesMesh) -> Iterator[AccessRight]:
+    namespace = mesh.helper_namespace if need is ClusterNeed.PAUSE else mesh.namespace
+    for group, resource, verbs in _RIGHTS[need]:
+        name = mesh.workload if group == "apps" else ""
+        yield from (
+            AccessRight("" if resource == "namespaces" else namespace, group, resource, verb, name) for verb in verbs.split()
+        )
+    if need is ClusterNeed.LOOKING:
+        yield AccessRight(mesh.helper_namespace, "", "pods", "list")
+        yield AccessRight(namespace, "apps", WORKLOADS[mesh.workload_kind].plural, "get", mesh.workload)
+        yield from (AccessRight(namespace, LEASES.group, "leases", verb, LEASE_NAME) for verb in ("get", "update", "delete"))
+
+
+def needs_of(description: EnvironmentDescription, mesh: KubernetesMesh, scenarios: Iterable[Scenario]) -> list[ClusterNeed]:
+    found = {ClusterNeed.LOOKING, *((ClusterNeed.DEPLOYING,) if mesh.deploy is not None else ())}
+    checks = list(_checks(description))
+    for scenario in scenarios:
+        found.update(_of_faults(scenario, mesh))
+        checks += [indicator.probe.check for indicator in scenario.indicators if indicator.probe]
+        checks += [one.check for one in scenario.prerequisites if isinstance(one, CheckPrerequisite)]
+    if mesh.reach != "direct":
+        found.update(_to_ask(check, mesh) for check in checks if isinstance(check, HttpCheck | TcpCheck))
+    return [need for need in ClusterNeed if need in found]
+
+
+def _of_faults(scenario: Scenario, mesh: KubernetesMesh) -> Iterator[ClusterNeed]:
+    for step in fault_steps(scenario.steps):
+        fault = CATALOGUE[step.fault].given(step.parameters)
+        yield from (_OF_LEVERS[lever] for lever in fault.pulls if lever in _OF_LEVERS)
+        if "stop" not in fault.pulls:
+            continue
+        if mesh.stop_by == "eviction":
+            yield ClusterNeed.EVICTION
+        elif fault.momentary:
+            yield ClusterNeed.DELETION
+        if not fault.momentary:
+            yield ClusterNeed.SCALING if mesh.stop_by == "scaling" else ClusterNeed.HOLD
+
+
+def _checks(description: EnvironmentDescription) -> Iterator[Check | None]:
+    yield from description.roles.values()
+    yield from (one.check for one in (description.ready, description.drain, *description.named_levers.values()) if one)
+    if description.drain is not None:
+        yield description.drain.until
+    if description.metrics is not None and description.metrics.url:
+        yield HttpCheck(url=description.metrics.url)
+
+
+def _to_ask(check: HttpCheck | TcpCheck, mesh: KubernetesMesh) -> ClusterNeed:
+    """As ``PodReach`` will decide of each request."""
+    if isinstance(check, TcpCheck) or mesh.reach == "port-forward":
+        return ClusterNeed.PORT_FORWARD
+    if check.url.startswith("https:") or {name.lower() for name in check.headers} & {"authorization", "host"}:
+        return ClusterNeed.PORT_FORWARD
+    by_method = {"GET": ClusterNeed.PROXY, "HEAD": ClusterNeed.PROXY, "POST": ClusterNeed.PROXY_POST}
+    return by_method.get(check.method, ClusterNeed.PORT_FORWARD)

@@ -1,0 +1,88 @@
+"""What a cluster lacks for a run, each thing by its name. Only reads, and tries with ``dryRun``."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator
+
+from meshkit_chaos.environments.kinds.kubernetes.client.api import DRY_RUN, ApiRefusal, KubeApi
+from meshkit_chaos.environments.kinds.kubernetes.client.resources import (
+    ACCESS_REVIEWS,
+    POD_CHAOS,
+    POD_METRICS,
+    PODS,
+    Object,
+    at,
+)
+from meshkit_chaos.environments.kinds.kubernetes.levers.limits import cannot_limit
+from meshkit_chaos.environments.kinds.kubernetes.levers.pausing import helper_pod
+from meshkit_chaos.environments.kinds.kubernetes.levers.scope import side_by_side
+from meshkit_chaos.environments.kinds.kubernetes.needs import OF_CHAOS_MESH, AccessRight, ClusterNeed, rights_for
+from meshkit_chaos.environments.kinds.kubernetes.pods import WorkloadPods
+from meshkit_chaos.scenario.kinds.kubernetes.settings import KubernetesMesh
+
+
+async def cluster_lacks(api: KubeApi, mesh: KubernetesMesh, needs: Collection[ClusterNeed]) -> list[str]:
+    """Of what is installed, and of what this user may do."""
+    reasons = []
+    if any(need in needs for need in OF_CHAOS_MESH) and not await api.served(POD_CHAOS.version):
+        reasons.append("Chaos Mesh is not installed: kill, links and a stop that is held need it")
+    resizes = ClusterNeed.CPU in needs or ClusterNeed.MEMORY in needs
+    if resizes and all(one["name"] != "pods/resize" for one in await api.served(PODS.version)):
+        reasons.append("this cluster cannot resize pods in place (Kubernetes 1.33): cpu-pressure and memory-pressure need that")
+    if ClusterNeed.MEMORY in needs and not await api.served(POD_METRICS.version):
+        reasons.append("metrics-server is not installed: memory-pressure needs it to know how much a member uses")
+    wanted = list(dict.fromkeys(right for need in needs for right in rights_for(need, mesh)))
+    allowed = await side_by_side(_may(api, right) for right in wanted)
+    if denied := [right for right, may in zip(wanted, allowed, strict=True) if not may]:
+        reasons.append(f"this user may not {_in_words(denied)} (`meshkit-chaos env rbac` prints the roles)")
+    return reasons
+
+
+async def _may(api: KubeApi, right: AccessRight) -> bool:
+    resource, _, below = right.resource.partition("/")
+    asked = {**right._asdict(), "resource": resource, "subresource": below}
+    review = await api.create(ACCESS_REVIEWS.path(), ACCESS_REVIEWS.new({}, spec={"resourceAttributes": asked}))
+    return bool(at(review, "status.allowed"))
+
+
+def _in_words(rights: Collection[AccessRight]) -> str:
+    verbs: dict[str, list[str]] = {}
+    for right in rights:
+        verbs.setdefault(right.resource + (f" in {right.namespace}" if right.namespace else ""), []).append(right.verb)
+    return ", ".join(f"{'/'.join(several)} {what}" for what, several in verbs.items())
+
+
+async def mesh_lacks(api: KubeApi, mesh: KubernetesMesh, pods: WorkloadPods, needs: Collection[ClusterNeed]) -> list[str]:
+    """Of a mesh that runs."""
+    workload = await pods.workload()
+    if workload is None:
+        server = api.connection.context.cluster.server
+        return [f"there is no {mesh.workload_kind} {mesh.workload} in namespace {mesh.namespace} of {server}"]
+    if reasons := list(workload_lacks(workload, mesh, needs, count=len(pods.members))):
+        return reasons
+    running = (await pods.look()).values()
+    for need, resource in ((ClusterNeed.CPU, "cpu"), (ClusterNeed.MEMORY, "memory")):
+        reasons += {f"{need.value}: {why}" for pod in running if need in needs and (why := cannot_limit(pod.spec, resource))}
+    if ClusterNeed.PAUSE in needs and mesh.pause_helper is not None:
+        trial = helper_pod({"name": "pause-trial"}, image=mesh.pause_helper.image, node="any", container_id="0" * 64, seconds=0)
+        try:
+            await api.create(PODS.path(mesh.helper_namespace), trial, DRY_RUN)
+        except ApiRefusal as refusal:
+            reasons.append(f"pause: the cluster does not admit its helper: {refusal.said} ({refusal.hint})".removesuffix(" ()"))
+    return reasons
+
+
+def workload_lacks(workload: Object, mesh: KubernetesMesh, needs: Collection[ClusterNeed], *, count: int) -> Iterator[str]:
+    """Where it is not what the document says, or a fault would reach beyond its pods."""
+    what = f"{mesh.workload_kind} {mesh.workload}"
+    if (replicas := at(workload, "spec.replicas", 1)) != count:
+        yield f"{what} has {replicas} replicas, and the blast radius was planned for {count}: look at `count` below `members`"
+    if at(workload, "spec.ordinals.start"):
+        yield f"{what} does not count its pods from 0, as members are counted"
+    containers = [str(at(one, "name")) for one in at(workload, "spec.template.spec.containers", ())]
+    if mesh.container and mesh.container not in containers:
+        yield f"{what} has no container {mesh.container}; it has {', '.join(containers)}"
+    if ClusterNeed.LINKS in needs and at(workload, "spec.template.spec.hostNetwork"):
+        yield f"the pods of {what} use the network of their nodes: a fault of links would hit the whole node"
+    if ClusterNeed.SCALING in needs and at(workload, "spec.persistentVolumeClaimRetentionPolicy.whenScaled") == "Delete":
+        yield f"{what} deletes a member's volume when it is scaled down: choose another `stop_by`"

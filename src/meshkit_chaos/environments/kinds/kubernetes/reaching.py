@@ -1,0 +1,127 @@
+"""How members are spoken to: through the API server's proxy, by port-forward, or at their pods' own addresses.
+
+``${member.host}`` is only a name, so that it stays the same when a pod is replaced; here it is led to the member's current pod.
+Any other host is asked as usual.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Mapping
+from functools import cached_property
+from pathlib import Path
+from typing import Final
+
+import httpx2
+
+from meshkit_chaos.environments.kinds.kubernetes.client.api import status_message
+from meshkit_chaos.environments.kinds.kubernetes.client.connection import ApiConnection
+from meshkit_chaos.environments.kinds.kubernetes.client.port_forward import PortForwarder
+from meshkit_chaos.environments.kinds.kubernetes.client.resources import PODS
+from meshkit_chaos.environments.kinds.kubernetes.pods import MemberPod, WorkloadPods
+from meshkit_chaos.environments.reach import FromHere
+from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.network.clients import member_client
+from meshkit_chaos.network.lab import Streams
+from meshkit_chaos.scenario.kinds.kubernetes.settings import KubernetesMesh, ReachBy
+from meshkit_chaos.scenario.metric_sources import TlsFiles
+
+_REFUSAL_WITHIN_S: Final = 0.1
+_OF_ONE_HOP: Final = frozenset({"host", "connection", "content-length", "transfer-encoding"})
+
+
+class PodReach(FromHere):
+    """Connections to members. ``hosts``: whose name each host is."""
+
+    def __init__(
+        self, connection: ApiConnection, mesh: KubernetesMesh, *, pods: WorkloadPods, hosts: Mapping[str, str]
+    ) -> None:
+        self._connection, self._namespace, self._pods = connection, mesh.namespace, pods
+        self._hosts = {host.lower(): member for host, member in hosts.items()}
+        self._forwarder = PortForwarder(connection)
+        self._mesh = mesh
+
+    @cached_property
+    def _by(self) -> ReachBy:
+        return self._mesh.seen_from(inside=self._connection.context.inside).reach
+
+    async def connect(self, host: str, port: int) -> Streams:
+        if host.lower() not in self._hosts:
+            return await super().connect(host, port)
+        pod = await self._pod(host)
+        if self._by == "direct":
+            return await super().connect(pod.address, port)
+        return await self._forwarder.connect(self._namespace, pod.name, port)
+
+    async def _pod(self, host: str) -> MemberPod:
+        member = self._hosts[host.lower()]
+        pod = self._pods.last.get(member)
+        try:
+            pod = pod if pod is not None and pod.address else await self._pods.of(member)
+        except EnvironmentProblem as error:
+            raise ConnectionError(error.message) from None
+        if not pod.address:
+            raise ConnectionError(f"pod {pod.name} has no address yet")
+        return pod
+
+    def tunnels(self, host: str) -> bool:
+        return self._by != "direct" and host.lower() in self._hosts
+
+    def proxies(self, request: httpx2.Request) -> bool:
+        """The proxy shows no certificate and checks none, and keeps ``Authorization`` and ``Host`` for itself."""
+        url, headers = request.url, request.headers
+        plain = url.scheme == "http" and "authorization" not in headers and headers.get("host") == url.netloc.decode()
+        return self._by == "proxy" and url.host in self._hosts and plain and request.method in {"GET", "HEAD", "POST"}
+
+    async def by_proxy(self, request: httpx2.Request) -> httpx2.Response:
+        """The member's answer. What the API server says in its place is a connection that failed."""
+        headers = {name: value for name, value in request.headers.items() if name not in _OF_ONE_HOP}
+        try:
+            pod = await self._pod(request.url.host)
+            target = PODS.path(self._namespace, f"{pod.name}:{request.url.port or 80}", "proxy") + request.url.raw_path.decode()
+            answer = await self._connection.send(request.method, target, headers=headers, content=await request.aread())
+        except (OSError, EnvironmentProblem) as error:
+            raise httpx2.ConnectError(str(error), request=request) from None
+        if not answer.is_error or answer.headers.get("content-type") != "application/json":
+            return answer
+        async with contextlib.aclosing(answer):
+            body = await answer.aread()
+        if said := status_message(body):
+            raise httpx2.ConnectError(said, request=request)
+        return httpx2.Response(answer.status_code, stream=httpx2.ByteStream(body), headers={"Content-Type": "application/json"})
+
+    async def close(self) -> None:
+        await self._forwarder.close()
+
+
+class Knocking(FromHere):
+    """For a check that only connects. A tunnel opens even where nobody listens, so its refusal is given time to come."""
+
+    def __init__(self, reach: PodReach) -> None:
+        self._reach = reach
+
+    async def connect(self, host: str, port: int) -> Streams:
+        reader, writer = await self._reach.connect(host, port)
+        if self._reach.tunnels(host):
+            with contextlib.closing(writer), contextlib.suppress(TimeoutError):
+                await asyncio.wait_for(reader.read(1), _REFUSAL_WITHIN_S)
+        return reader, writer
+
+
+class _PodTransport(httpx2.AsyncBaseTransport):
+    def __init__(self, reach: PodReach, connecting: httpx2.AsyncClient) -> None:
+        self._reach, self._connecting = reach, connecting
+
+    async def handle_async_request(self, request: httpx2.Request) -> httpx2.Response:
+        if self._reach.proxies(request):
+            return await self._reach.by_proxy(request)
+        return await self._connecting.send(request, stream=True)
+
+    async def aclose(self) -> None:
+        await self._connecting.aclose()
+
+
+def pod_client(reach: PodReach, tls: TlsFiles | None, folder: Path) -> httpx2.AsyncClient:
+    transport = _PodTransport(reach, member_client(tls, folder, connect=reach.connect))
+    return httpx2.AsyncClient(transport=transport, trust_env=False, timeout=30)

@@ -1,0 +1,120 @@
+"""The smallest roles for some rights, and admission policies for what a role cannot say.
+
+Chaos Mesh acts as itself, so whoever may create its objects in one namespace reaches pods in all. Whoever may create a pod with
+``hostPID`` could make it any pod. And a role for namespaces that do not exist yet holds in every namespace.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from typing import Final
+
+from meshkit_chaos.environments.kinds.kubernetes.client.resources import POD_CHAOS, Object
+from meshkit_chaos.environments.kinds.kubernetes.levers.pausing import SCRIPT
+from meshkit_chaos.environments.kinds.kubernetes.needs import OF_CHAOS_MESH, AccessRight, ClusterNeed, rights_for
+from meshkit_chaos.environments.kinds.kubernetes.own_namespace import NAMESPACE_PREFIX
+from meshkit_chaos.scenario.kinds.kubernetes.settings import KubernetesMesh
+
+_RBAC: Final = "rbac.authorization.k8s.io"
+_ADMISSION: Final = "admissionregistration.k8s.io/v1"
+_OF_FAULTS: Final = {
+    "a fault names its pods, and only those of its own namespace": (
+        "([object.spec.selector] + (has(object.spec.target) ? [object.spec.target.selector] : [])).all(s, "
+        "has(s.namespaces) && s.namespaces == [request.namespace] "
+        "&& has(s.pods) && size(s.pods) == 1 && request.namespace in s.pods)"
+    ),
+    "a fault that lasts needs a duration": "object.spec.action == 'container-kill' || has(object.spec.duration)",
+    "no other clusters, and no targets outside": "!has(object.spec.remoteCluster) && !has(object.spec.externalTargets)",
+}
+
+
+def access_documents(
+    mesh: KubernetesMesh, needs: Collection[ClusterNeed], *, account: tuple[str, str], more: Iterable[AccessRight] = ()
+) -> list[Object]:
+    """``account``: the namespace and name of a service account. Policies come first: no right is ever there without them."""
+    home, name = account
+    title = f"{name}.{home}.{mesh.namespace or 'deployed'}.{mesh.workload}"
+    documents = []
+    for suffix, rule, demands in _policies(mesh, needs):
+        documents += _policy(f"{title}.{suffix}", rule, demands, user=f"system:serviceaccount:{home}:{name}")
+    documents.append({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": name, "namespace": home}})
+    rights = {*more, *(right for need in needs for right in rights_for(need, mesh))}
+    for namespace in sorted({right.namespace for right in rights}):
+        kind, place = ("Role", {"namespace": namespace}) if namespace else ("ClusterRole", {})
+        role = {"apiVersion": f"{_RBAC}/v1", "kind": kind, "metadata": {"name": title, **place}}
+        binding = {
+            "kind": f"{kind}Binding",
+            "roleRef": {"apiGroup": _RBAC, "kind": kind, "name": title},
+            "subjects": [{"kind": "ServiceAccount", "name": name, "namespace": home}],
+        }
+        documents += [role | {"rules": _rules(right for right in rights if right.namespace == namespace)}, role | binding]
+    return documents
+
+
+def _rules(rights: Iterable[AccessRight]) -> list[Object]:
+    verbs: dict[tuple[str, str, str], list[str]] = {}
+    for right in sorted(rights):
+        verbs.setdefault((right.group, right.resource, right.name), []).append(right.verb)
+    return [
+        {"apiGroups": [group], "resources": [resource], **({"resourceNames": [name]} if name else {}), "verbs": allowed}
+        for (group, resource, name), allowed in verbs.items()
+    ]
+
+
+def _policies(mesh: KubernetesMesh, needs: Collection[ClusterNeed]) -> Iterator[tuple[str, Object, Mapping[str, str]]]:
+    """Of each: the end of its name, which requests it is about, and what it demands of them."""
+    if any(need in needs for need in OF_CHAOS_MESH):
+        yield "faults", {"apiGroups": [POD_CHAOS.group], "resources": ["*"], "operations": ["CREATE", "UPDATE"]}, _OF_FAULTS
+    if ClusterNeed.PAUSE in needs and mesh.pause_helper is not None:
+        yield (
+            "helper",
+            {"apiGroups": [""], "resources": ["pods"], "operations": ["CREATE"]},
+            _of_helper(mesh.pause_helper.image),
+        )
+    if mesh.deploy is not None:
+        own = f"(request.kind.kind == 'Namespace' ? request.name : request.namespace).startsWith('{NAMESPACE_PREFIX}')"
+        if mesh.helper_namespace:
+            own += f" || (request.kind.kind == 'Pod' && request.namespace == '{mesh.helper_namespace}')"
+        everything = {"apiGroups": ["*"], "resources": ["*/*"], "operations": ["*"]}
+        yield "namespaces", everything, {"a run changes only the namespaces of runs": own}
+
+
+def _of_helper(image: str) -> dict[str, str]:
+    command = json.dumps(["sh", "-c", SCRIPT])
+    absent = ("env", "envFrom", "lifecycle", "livenessProbe", "readinessProbe", "startupProbe")
+    return {
+        "only the helper that pauses; after an upgrade, apply `meshkit-chaos env rbac` again": (
+            f"object.spec.containers.all(c, c.image == {json.dumps(image)} "
+            f"&& [c.command[0], c.command[1], c.command[2]] == {command})"
+        ),
+        "the helper has the capability KILL and nothing else": (
+            "!has(object.spec.volumes) && !has(object.spec.initContainers) && !has(object.spec.hostNetwork) "
+            "&& object.spec.containers.all(c, !has(c.securityContext.privileged) "
+            f"&& c.securityContext.capabilities.add == ['KILL'] && {' && '.join(f'!has(c.{key})' for key in absent)})"
+        ),
+    }
+
+
+def _policy(name: str, rule: Object, demands: Mapping[str, str], *, user: str) -> list[Object]:
+    policy = {
+        "failurePolicy": "Fail",
+        "matchConstraints": {"resourceRules": [{**rule, "apiVersions": ["*"]}]},
+        "matchConditions": [{"name": "by-this-account", "expression": f"request.userInfo.username == '{user}'"}],
+        "validations": [{"message": message, "expression": expression} for message, expression in demands.items()],
+    }
+    binding = {"policyName": name, "validationActions": ["Deny"]}
+    return [
+        {"apiVersion": _ADMISSION, "kind": kind, "metadata": {"name": name}, "spec": spec}
+        for kind, spec in (("ValidatingAdmissionPolicy", policy), ("ValidatingAdmissionPolicyBinding", binding))
+    ]
+
+
+def right_to_create(manifest: Object) -> AccessRight:
+    """Without a cluster to ask, the resource's name is the plural that Kubernetes' own tools guess."""
+    kind = manifest["kind"].lower()
+    if kind.endswith("y") and kind[-2:-1] not in "aeiou":
+        plural = f"{kind[:-1]}ies"
+    else:
+        plural = kind if kind == "endpoints" else f"{kind}es" if kind.endswith("s") else f"{kind}s"
+    return AccessRight("", manifest["apiVersion"].rpartition("/")[0], plural, "create")

@@ -1,0 +1,82 @@
+"""What can be done to a mesh in Kubernetes, as far as its document tells. What its cluster lacks is asked before a run."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from typing import Final
+
+from msgspec import structs
+
+from meshkit_chaos.faults import ConditionName, LeverName, LinkPolicy
+from meshkit_chaos.scenario.environment import EnvironmentDescription
+from meshkit_chaos.scenario.kinds.kind import LIFECYCLE_LEVERS, LINK_LEVERS, EnvironmentKind
+from meshkit_chaos.scenario.kinds.kubernetes.settings import OF_THE_POD, KubernetesMesh
+from meshkit_chaos.scenario.model import FaultStep
+from meshkit_chaos.scenario.templates import EVERY_MEMBER
+from meshkit_chaos.slo import Duration
+
+
+def beyond_chaos_mesh(policy: LinkPolicy) -> str:
+    """What of a policy no NetworkChaos can say; empty where one says it all."""
+    if policy.only != "all":
+        return "Chaos Mesh treats all packets between two pods alike, whatever their protocol or port"
+    if policy.loss_burst != 1:
+        return "Chaos Mesh cannot lose packets in bursts of a given length: leave out `burst`"
+    if policy.jitter.ns and (policy.distribution != "uniform" or policy.in_order):
+        return "the jitter of Chaos Mesh is uniform and keeps no order: leave out `distribution` and `order`"
+    if policy.rate and structs.replace(policy, rate=0, seed=0) != LinkPolicy():
+        return "Chaos Mesh limits a rate only by itself"
+    return ""
+
+
+class KubernetesKind(EnvironmentKind):
+    """Its levers are requests to an API server."""
+
+    remote = True
+    outlives_boots = True
+    tells_tolls = False
+    look_every_s = 1.0
+    teardown_within = Duration(300 * 10**9)
+
+    def deploys(self, description: EnvironmentDescription) -> bool:
+        return description.settings_as(KubernetesMesh).deploy is not None
+
+    def deploy_time(self, description: EnvironmentDescription) -> Duration:
+        deploy = description.settings_as(KubernetesMesh).deploy
+        return deploy.within + self.teardown_within if deploy is not None else Duration(0)
+
+    def levers(self, description: EnvironmentDescription) -> tuple[LeverName, ...]:
+        missing = ("pause", "resume") if description.settings_as(KubernetesMesh).pause_helper is None else ()
+        return tuple(lever for lever in (*LIFECYCLE_LEVERS, *LINK_LEVERS) if lever not in missing)
+
+    def conditions(self, description: EnvironmentDescription) -> tuple[ConditionName, ...]:
+        return ("limit-cpu", "limit-memory", *(("named-lever",) if description.named_levers else ()))
+
+    def tells_identity(self, description: EnvironmentDescription) -> bool:
+        return True
+
+    def member_templates(self, description: EnvironmentDescription) -> tuple[str, ...]:
+        return (*(name for name in EVERY_MEMBER if name != "member.dir"), *OF_THE_POD)
+
+    def cure(self, description: EnvironmentDescription, levers: Collection[str]) -> str:
+        if "pause" in levers:
+            return f"a helper pod freezes the member: write `pause_helper: {{image: busybox:1.37}}` in {description.path}"
+        if "named-lever" in levers:
+            return f"write `named_levers` in {description.path}"
+        return "choose another fault, or do it by a command of your own below `named_levers`"
+
+    def cannot_shape(self, description: EnvironmentDescription, policy: LinkPolicy) -> str:
+        return beyond_chaos_mesh(policy)
+
+    def cannot_target(self, description: EnvironmentDescription, step: FaultStep) -> str:
+        last = description.members[-1].name
+        if (
+            step.fault == "stop"
+            and step.target.names != (last,)
+            and description.settings_as(KubernetesMesh).stop_by == "scaling"
+        ):
+            return f"scaling down stops only the last member: write target: {{names: [{last}]}}, or another `stop_by`"
+        return ""
+
+
+KIND: Final = KubernetesKind()
