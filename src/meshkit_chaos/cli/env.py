@@ -12,6 +12,7 @@ import click
 
 from meshkit_chaos.cli.app import say
 from meshkit_chaos.cli.built import BUILT, as_built, refuse_undeployed
+from meshkit_chaos.cli.env_rbac import rbac_command
 from meshkit_chaos.cli.env_status import address_lines, addresses_of, status_of
 from meshkit_chaos.cli.groups import CommandGroup
 from meshkit_chaos.cli.options import ALLOW, FORMAT, VARS, json_text, pairs
@@ -36,6 +37,9 @@ _INTERRUPTS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 @click.group("env", cls=CommandGroup, epilog="Example: meshkit-chaos env up etcd-lab.yaml && meshkit-chaos run --env etcd-lab")
 def env_command() -> None:
     """Start, stop and look at an environment that outlives a run."""
+
+
+env_command.add_command(rbac_command)
 
 
 @env_command.command("up", epilog="Example: meshkit-chaos env up etcd-lab.yaml --name lab-1")

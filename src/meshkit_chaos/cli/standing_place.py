@@ -15,18 +15,20 @@ from typing import TypeVar
 
 from meshkit_chaos.campaign.campaign import RunOf
 from meshkit_chaos.cli.app import say
-from meshkit_chaos.cli.run_targets import Talk, order_for, permitted, run_and_close
+from meshkit_chaos.cli.run_targets import Talk, order_for, permitted
 from meshkit_chaos.clock import SystemClock, ulid
 from meshkit_chaos.environments import state as env_state
 from meshkit_chaos.environments.kinds.driver import EnvironmentRequest, StandingEnvironment, driver_of, refuse_lacking
 from meshkit_chaos.environments.opening import open_environment
 from meshkit_chaos.environments.permission import NOTHING, Allowed, commands_in, commands_of
+from meshkit_chaos.environments.protocol import MustBeClaimed
 from meshkit_chaos.environments.registry import environment_folder
 from meshkit_chaos.environments.state import EnvironmentState, OpenRun, Quarantine
 from meshkit_chaos.errors import CannotRun, ChaosError, EnvironmentBusy, EnvironmentDirty, JournalDamaged, JournalUnwritable
 from meshkit_chaos.network.clients import refuse_unreadable
 from meshkit_chaos.plan import Plan
 from meshkit_chaos.run.recovery import close_books, read_facts, settled, touched_nothing, what_is_left
+from meshkit_chaos.run.runner import run_once
 from meshkit_chaos.run.watchdog import NOTHING_MORE, Then
 from meshkit_chaos.scenario.environment import EnvironmentDescription
 from meshkit_chaos.scenario.kinds.table import is_deployed
@@ -43,6 +45,7 @@ class StandingPlace:
         self._id = environment_id
         self._folder = environment_folder(environment_id)
         self._talk = talk
+        self._wait = wait
         self._scenarios_may_run: Allowed = NOTHING
         self._then = NOTHING_MORE
         self._lease = _lease(self._folder, wait)  # first of all: until then somebody else may end it or deploy it anew
@@ -74,10 +77,20 @@ class StandingPlace:
 
     def execute(self, plan: Plan, run: RunOf) -> None:
         _refuse_dirty(self._folder, self._id)
-        refuse_lacking(plan)
-        clock = SystemClock()
         environment = open_environment(self._folder)
         assert environment is not None
+        with asyncio.Runner() as runner:
+            try:
+                if isinstance(environment, MustBeClaimed):
+                    waited(lambda: runner.run(environment.claim(plan)), self._wait, every_s=1)
+                else:
+                    refuse_lacking(plan)
+                self._run(runner, environment, plan, run)
+            finally:
+                runner.run(environment.close())
+
+    def _run(self, runner: asyncio.Runner, environment: StandingEnvironment, plan: Plan, run: RunOf) -> None:
+        clock = SystemClock()
         environment.allow(self._scenarios_may_run)
         noted = OpenRun(run=str(run.folder.absolute()), id=run.run)
         env_state.note_open_run(self._folder, noted)
@@ -95,7 +108,7 @@ class StandingPlace:
             then=self._then,
         )
         try:
-            asyncio.run(run_and_close(order, clock))
+            runner.run(run_once(order, clock))
         except (JournalUnwritable, CannotRun):  # the run was not begun: there is nothing to settle
             close_books(self._folder)
             raise
@@ -178,7 +191,7 @@ def _lease(folder: Path, wait: Duration) -> int:
     return waited(lambda: env_state.take_lease(folder, holder="another run of this user"), wait)
 
 
-def waited(ask: Callable[[], T], wait: Duration) -> T:
+def waited(ask: Callable[[], T], wait: Duration, *, every_s: float = 0.2) -> T:
     """What it gives, now or once nobody else holds the environment. Raises EnvironmentBusy when ``wait`` is over."""
     clock = SystemClock()
     until = clock.monotonic_ns() + wait.ns
@@ -192,7 +205,7 @@ def waited(ask: Callable[[], T], wait: Duration) -> T:
             if not told:
                 say(f"{error.message}; waiting for it, at most {wait}")
             told = True
-            time.sleep(0.2)
+            time.sleep(every_s)
 
 
 def _refuse_dirty(folder: Path, environment_id: str) -> None:

@@ -35,6 +35,7 @@ class Case:
     ``fault`` is tried on ``targets`` (default: the first member) with ``parameters``. ``elsewhere`` pulls levers as another
     process would, knowing nothing of this one; without it that rule is not checked. ``within_s``: how long an effect, or its
     end, may take to be seen. ``without``: levers that the environment has and this machine cannot pull.
+    ``tolls``: False where it cannot count what a fault cost.
     """
 
     open: Callable[[], AbstractAsyncContextManager[Environment]]
@@ -46,6 +47,7 @@ class Case:
     elsewhere: Callable[[Environment, tuple[LeverCall, ...]], Awaitable[None]] | None = None
     run: Callable[[Coroutine[Any, Any, None]], object] = asyncio.run
     within_s: float = 5.0
+    tolls: bool = True
 
     def aim(self, environment: Environment) -> Aim:
         """The case's fault, aimed as a run would."""

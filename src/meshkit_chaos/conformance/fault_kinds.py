@@ -47,7 +47,7 @@ async def it_is_seen_to_bite(case: Case) -> None:
         calls, undo = _fault_calls(case, aim)
         await _pull(environment, calls)
         await _bites(case, environment, before, case.fault.effect, f"{case.fault.kind} is seen to bite")
-        if case.fault.toll is not None:
+        if case.fault.toll is not None and case.tolls:
             await _bites(case, environment, before, case.fault.toll, f"the toll of {case.fault.kind} is seen")
         await _pull(environment, undo)
         await case.as_before(environment, before, f"the revert of {case.fault.kind} restores the fingerprint")

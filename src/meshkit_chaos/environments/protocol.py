@@ -4,15 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Collection
 from functools import partial
-from typing import Protocol, runtime_checkable
-
-import httpx2
+from typing import TYPE_CHECKING, Protocol, runtime_checkable
 
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import LeverCall, MemberState
 from meshkit_chaos.journal.events import MemberUp
-from meshkit_chaos.plan import Capabilities
+from meshkit_chaos.plan import Capabilities, Plan
 from meshkit_chaos.slo import Check, CheckResult, Duration
+
+if TYPE_CHECKING:  # every run waits for its watchdog, which imports this
+    import httpx2
 
 
 class Environment(Protocol):
@@ -110,4 +111,22 @@ class SeesStarts(Protocol):
 
     def running_since(self, member: str) -> int | None:
         """When a member that a lever started was first seen to run, ready or not, in monotonic ns; None where nobody saw it."""
+        ...
+
+
+@runtime_checkable
+class PullsTogether(Protocol):
+    """An environment that takes all calls of an injection at once, because each is slow, or must be told when to end."""
+
+    async def pull_together(self, calls: tuple[LeverCall, ...], *, lasting: Duration) -> None:
+        """Those on one member in their order. ``lasting``: how long the fault is wanted at most, once it is in force."""
+        ...
+
+
+@runtime_checkable
+class MustBeClaimed(Protocol):
+    """A standing environment that runs on other machines may want too, and that can keep them apart by itself."""
+
+    async def claim(self, plan: Plan) -> None:
+        """Hold it until ``close``. Raises EnvironmentBusy, and CannotRun with all that it lacks for the plan."""
         ...

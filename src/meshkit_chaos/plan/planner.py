@@ -76,6 +76,7 @@ def _longest(scenario: Scenario, environment: EnvironmentDescription, *, injecti
     slowness = _slowness(environment)
     waits = [one.within + lag + slowness for one in scenario.prerequisites if not isinstance(one, MembersPrerequisite)]
     before = sum(waits, _start_time(environment) + STEADY_WITHIN + lag * 3 + slowness * 3)
+    before += kind_of(environment).deploy_time(environment)
     return before + scenario.timeout + scenario.rollback.within * (injections + 1) + _LEVER_TIME * 2
 
 

@@ -78,6 +78,8 @@ def _of_steps(
 
 
 def _of_target(step: FaultStep, environment: EnvironmentDescription, capabilities: Capabilities) -> Iterable[PlanRefusal]:
+    if reason := kind_of(environment).cannot_target(environment, step):
+        yield PlanRefusal(step=step.id, key="target", reason=reason)
     for role in (step.target.role, step.target.not_role):
         if role is not None and role not in capabilities.roles:
             reason = f"the environment knows no role {role!r}" + _near(role, capabilities.roles)

@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 from typing import Final, Protocol
 
 from meshkit_chaos.clock import Clock
-from meshkit_chaos.environments.protocol import Environment
+from meshkit_chaos.environments.protocol import Environment, PullsTogether
 from meshkit_chaos.errors import ChaosError, EnvironmentProblem
 from meshkit_chaos.faults import CATALOGUE, Aim, Effect, Fault, LeverCall, MemberState, Shape, Start, lever_name
 from meshkit_chaos.journal import events as ev
@@ -18,7 +18,7 @@ from meshkit_chaos.run import commands as do
 from meshkit_chaos.run.noticing import noticing
 from meshkit_chaos.run.undoing import changed, compared, not_running, undo
 from meshkit_chaos.scenario.kinds.table import kind_of
-from meshkit_chaos.scenario.model import Target
+from meshkit_chaos.scenario.model import FaultStep, Target
 from meshkit_chaos.slo import Duration
 
 LEVER_TIME: Final = Duration(5 * 10**9)
@@ -70,7 +70,7 @@ class Actor:
             limit = self._lever_time(len(injection.intent.calls))
             calls = injection.intent.calls
             async with noticing(self._environment, self._clock, calls, instead_of=before) as running:
-                await self._pull(calls, limit)
+                await self._pull(calls, limit, lasting=_held_for(node.step, node.deadline))
         except (ChaosError, TimeoutError) as error:
             self._fact(ev.FaultFailed(node=node.id, reason=_say(error, limit)))
             return
@@ -98,15 +98,18 @@ class Actor:
         limit = self._lever_time(len(calls))
         try:
             self._fact(ev.AdjustIntended(node=node.id, injection=node.injection, calls=calls), sync=True)
-            await self._pull(calls, limit)
+            await self._pull(calls, limit, lasting=_held_for(node.step, changed.aim.lasting))
         except (ChaosError, TimeoutError) as error:
             self._fact(ev.FaultFailed(node=node.id, reason=_say(error, limit)))
             return
         self._fact(ev.AdjustDone(node=node.id))
         await self._settle(node.id, node.injection, changed)
 
-    async def _pull(self, calls: tuple[LeverCall, ...], limit: Duration) -> None:
+    async def _pull(self, calls: tuple[LeverCall, ...], limit: Duration, *, lasting: Duration) -> None:
         async with asyncio.timeout(limit.seconds):
+            if isinstance(self._environment, PullsTogether):
+                await self._environment.pull_together(calls, lasting=lasting)
+                return
             for call in calls:
                 await self._environment.pull(call)
 
@@ -235,7 +238,7 @@ class Actor:
     async def _look_back(self, node: str) -> None:
         """What can only be told of the whole time that a fault was held, looked at before it is undone; never for long."""
         injection = self._injections[node]
-        if injection.fault.toll is None:
+        if injection.fault.toll is None or not kind_of(self._plan.environment).tells_tolls:
             with contextlib.suppress(TimeoutError, EnvironmentProblem):  # then those count that looked while it was held
                 async with asyncio.timeout(_TOLL_WITHIN_S):
                     self.look_again(self.holding & {node}, await self._environment.observe())
@@ -382,6 +385,10 @@ def refuse_strays(fault: Fault, aim: Aim, calls: tuple[LeverCall, ...]) -> None:
             raise EnvironmentProblem(
                 f"the fault {fault.kind} would pull {lever_name(call)} on {call.member}, which is not among its targets"
             )
+
+
+def _held_for(step: FaultStep, deadline: Duration) -> Duration:
+    return deadline if step.hold is None else max(step.hold, step.ramp.over if step.ramp else step.hold)
 
 
 def _say(error: BaseException, limit: Duration) -> str:

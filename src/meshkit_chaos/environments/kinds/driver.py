@@ -2,23 +2,24 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from importlib import import_module
 from pathlib import Path
-from typing import Protocol, cast
+from typing import Any, Protocol, cast
 
 from meshkit_chaos.clock import Clock
 from meshkit_chaos.environments.permission import Allowed
 from meshkit_chaos.environments.protocol import Environment
 from meshkit_chaos.environments.secrets import Secrets
 from meshkit_chaos.environments.state import EnvironmentState
-from meshkit_chaos.errors import CannotRun, EnvironmentProblem
+from meshkit_chaos.errors import CannotRun, EnvironmentProblem, UsageError
 from meshkit_chaos.faults import MemberState
 from meshkit_chaos.journal.events import LogCollected, ProblemNoted
 from meshkit_chaos.plan import Plan
 from meshkit_chaos.scenario.environment import EnvironmentDescription
 from meshkit_chaos.scenario.kinds.table import home_of
+from meshkit_chaos.scenario.model import Scenario
 
 
 class StandingEnvironment(Environment, Protocol):
@@ -119,6 +120,14 @@ class Driver:
     def runner_needs(self, description: EnvironmentDescription) -> Iterable[str]:
         """What a hosted CI runner may lack for it, each with its remedy."""
         return ()
+
+    def permissions(
+        self, description: EnvironmentDescription, scenarios: Sequence[Scenario], *, account: str
+    ) -> list[dict[str, Any]]:
+        """What an administrator applies so that an account may run these scenarios there, and no more."""
+        raise UsageError(
+            f"{description.name} is of kind {description.kind}, which has no roles", hint="choose another with --env"
+        )
 
     def pages(self, description: EnvironmentDescription) -> dict[str, str] | None:
         """Member → the address of its metrics; None where that is known only once the environment is up."""

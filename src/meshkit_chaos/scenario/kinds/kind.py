@@ -7,7 +7,7 @@ from typing import Final
 
 from meshkit_chaos.faults import ConditionName, LeverName, LinkPolicy
 from meshkit_chaos.scenario.environment import EnvironmentDescription
-from meshkit_chaos.scenario.model import Scenario
+from meshkit_chaos.scenario.model import FaultStep, Scenario
 from meshkit_chaos.scenario.refusal import PlanRefusal
 from meshkit_chaos.scenario.templates import EVERY_MEMBER
 from meshkit_chaos.slo import Duration
@@ -28,6 +28,8 @@ class EnvironmentKind:
     """Its members can still be there after this machine was restarted."""
     restarts_unready = False
     """Recovery may kill and start a member that runs but never gets ready after its fault."""
+    tells_tolls = True
+    """It can count what a fault cost, such as packets. If not, a fault has bitten when it was in force all along."""
     look_every_s = 0.5
     """Seconds between two looks for members that died by themselves."""
     teardown_within = Duration(10 * 10**9)
@@ -36,6 +38,10 @@ class EnvironmentKind:
     def deploys(self, description: EnvironmentDescription) -> bool:
         """Whether this tool starts and ends the mesh."""
         return True
+
+    def deploy_time(self, description: EnvironmentDescription) -> Duration:
+        """How much longer deployment and teardown may take than starting and ending members does."""
+        return Duration(0)
 
     def levers(self, description: EnvironmentDescription) -> tuple[LeverName, ...]:
         return ()
@@ -62,6 +68,10 @@ class EnvironmentKind:
 
     def cannot_shape(self, description: EnvironmentDescription, policy: LinkPolicy) -> str:
         """Why a link cannot be put under this policy; empty where it can."""
+        return ""
+
+    def cannot_target(self, description: EnvironmentDescription, step: FaultStep) -> str:
+        """Why a step's fault cannot be done to its target; empty where it can."""
         return ""
 
     def refusals(self, scenario: Scenario, description: EnvironmentDescription) -> Iterable[PlanRefusal]:

@@ -1,0 +1,55 @@
+"""``env rbac``: what an administrator applies so that scenarios may run in a cluster."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import click
+import yaml
+
+from meshkit_chaos.campaign.selection import select
+from meshkit_chaos.cli.documents import load_for_plan
+from meshkit_chaos.cli.options import ENVIRONMENT, FILE, FORMAT, TAGS, VARS, json_text, pairs
+from meshkit_chaos.environments.kinds.driver import driver_of
+from meshkit_chaos.environments.resolving import with_variables
+from meshkit_chaos.errors import UsageError
+
+
+@click.command("rbac", epilog="Example: meshkit-chaos env rbac --env kubernetes.yaml | kubectl apply -f -")
+@click.argument("selection", nargs=-1)
+@FILE
+@ENVIRONMENT
+@TAGS
+@VARS
+@click.option(
+    "--account",
+    default="meshkit-chaos",
+    show_default=True,
+    metavar="[NAMESPACE:]NAME",
+    help="The service account. By default in the mesh's namespace, or in `default` where the mesh is deployed.",
+)
+@FORMAT
+def rbac_command(
+    selection: tuple[str, ...],
+    file: Path,
+    environment: str | None,
+    tags: tuple[str, ...],
+    given: tuple[str, ...],
+    account: str,
+    form: str,
+) -> int:
+    """Print a service account, the smallest roles with which it can run the SELECTION, and the policies that confine it.
+
+    SELECTION are scenario ids or globs; all scenarios where there is none. Asks no cluster.
+    """
+    scenarios, described = load_for_plan(file, environment)
+    chosen = select(scenarios.scenarios, patterns=selection, tags=tags)
+    if not chosen:
+        raise UsageError("nothing was selected", hint="`meshkit-chaos list` shows the scenarios")
+    described = with_variables(described, pairs(given, option="--var"))
+    documents = driver_of(described).permissions(described, chosen, account=account)
+    if form == "json":
+        click.echo(json_text({"apiVersion": "v1", "kind": "List", "items": documents}))
+    else:
+        click.echo(yaml.safe_dump_all(documents, sort_keys=False, default_flow_style=None, width=120), nl=False)
+    return 0
