@@ -10,6 +10,7 @@ from collections.abc import Generator
 import pytest
 from hypothesis import settings
 
+from meshkit_chaos.cli import collect_rarely
 from thoroughness import examples
 
 NO_SKIPS = "MESHKIT_CHAOS_NO_SKIPS"
@@ -29,6 +30,13 @@ def pytest_collection() -> Generator[None, object, object]:
     finally:
         gc.freeze()
         gc.enable()
+        collect_rarely()  # as the command does
+
+
+def pytest_runtest_logfinish() -> None:
+    """A test's garbage is collected while it is young and cheap to find. What outlives the test is not looked at again."""
+    gc.collect(1)
+    gc.freeze()
 
 
 @pytest.hookimpl(wrapper=True)

@@ -28,10 +28,7 @@ def test_the_computed_chance_is_what_comes_out(rate: float) -> None:
     """Ten thousand courses end in keeping as often as the exact number says, within four standard errors."""
     test, draw, kept, courses = suited_to(0.5, error=0.05), random.Random(7), 0, 10_000
     for _ in range(courses):
-        outcomes: list[bool] = []
-        while test.decide(outcomes) == "open":
-            outcomes.append(draw.random() < rate)
-        kept += test.decide(outcomes) == "still"
+        kept += test.decide([draw.random() < rate for _ in range(test.longest)]) == "still"
     exact = test.kept(rate)
     assert abs(kept / courses - exact) <= 4 * (exact * (1 - exact) / courses) ** 0.5
 

@@ -53,11 +53,12 @@ class Shape(HTMLParser):
         self.elements: set[tuple[str, str]] = set()
         self.links: set[str] = set()
         self.scripts = 0
-        self.words = ""
+        self.words: list[str] = []
         self.feed(text)
 
     def handle_data(self, data: str) -> None:
-        self.words += "" if self.cdata_elem else data
+        if not self.cdata_elem:
+            self.words.append(data)
 
     def handle_starttag(self, tag: str, attrs: list[tuple[str, str | None]]) -> None:
         self.elements |= {(tag, ""), *((tag, name) for name, _ in attrs)}
@@ -213,7 +214,7 @@ def harmless(text: str, path: str) -> str:
             r"(?:https://forge/|[\w./~-]*(?:#(?:filter=)?[\w.~%-]*|\?before=run:\w*&after=run:\w*)?$).*", link
         ), (path, link)
     assert not re.search("[\\x00-\\x08\\x0b-\\x1f\\x7f\u2028\u2029\u202e\ufeff]", text), path
-    return shape.words
+    return "".join(shape.words)
 
 
 @pytest.mark.parametrize("turn", range(0, len(CORPUS), 12))

@@ -6,13 +6,14 @@ import asyncio
 import math
 import sys
 from collections.abc import Awaitable, Callable
+from pathlib import Path
 
-import httpx2
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from meshkit_chaos.environments.checks import dotted, run_check
+from meshkit_chaos.network.clients import member_client
 from meshkit_chaos.slo import Check, CheckResult, CommandCheck, Duration, HttpCheck, TcpCheck
 
 SECOND = Duration(10**9)
@@ -40,7 +41,7 @@ def checked(check: Callable[[int], Check], serve: Serve, *, within: Duration = S
 
     async def work() -> CheckResult:
         server = await asyncio.start_server(serve, "127.0.0.1", 0)
-        async with server, httpx2.AsyncClient(trust_env=False) as client:
+        async with server, member_client(None, Path()) as client:
             port = server.sockets[0].getsockname()[1]
             return await run_check(check(port), client=client, timeout=within)
 

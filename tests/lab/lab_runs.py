@@ -18,6 +18,7 @@ import time
 import weakref
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from functools import lru_cache
 from pathlib import Path
 from typing import TypeVar
 
@@ -46,11 +47,18 @@ def wait_for(look: Callable[[], T | None], *, within: float, what: str | Callabl
     """Look again and again until there is something; fail with words when the time is over."""
     until = time.monotonic() + within
     while True:
+        before = time.thread_time()
         found = look()
         if found:
             return found
         assert time.monotonic() < until, f"not within {within:g} s: {what if isinstance(what, str) else what()}"
-        time.sleep(_LOOK_EVERY_S)
+        time.sleep(max(_LOOK_EVERY_S, 4 * (time.thread_time() - before)))  # looking must leave the processor to the mesh
+
+
+@lru_cache(maxsize=4)
+def _entries(journal: bytes) -> tuple[ev.Entry, ...]:
+    """Most looks find a journal as it was."""
+    return tuple(read_lines(journal)[0])
 
 
 def let_pass(seconds: float) -> None:
@@ -100,7 +108,7 @@ class LabRun:
 
     def entries(self) -> list[ev.Entry]:
         try:
-            return read_lines((self.folder / JOURNAL).read_bytes())[0]
+            return list(_entries((self.folder / JOURNAL).read_bytes()))
         except FileNotFoundError:
             return []
 

@@ -209,7 +209,7 @@ def test_a_public_class_has_a_name_of_its_own() -> None:
     """Whoever reads a name knows what it is, wherever it stands."""
     places: dict[str, list[str]] = {}
     for source in shipped():
-        for node in ast.parse(source.text).body:
+        for node in source.tree.body:
             if isinstance(node, ast.ClassDef) and not node.name.startswith("_"):
                 places.setdefault(node.name, []).append(source.name)
     shared = [f"{name}: {', '.join(several)}" for name, several in places.items() if len(several) > 1]

@@ -39,7 +39,7 @@ members: {{count: 3, name: "node-${{index}}"}}
 ports: [client, peer]
 command:
   - {sys.executable}
-  - -c
+  - -ISc
   - {json.dumps(LISTENING)}
   - ${{member.host}}
   - ${{member.port.client}}
@@ -50,7 +50,8 @@ clients:
 """
 MEMBERS = ("node-1", "node-2", "node-3")
 EVERYONE = (*MEMBERS, "load")
-CONNECT = "import socket, sys; socket.create_connection((sys.argv[1], int(sys.argv[2])), 1)"
+CONNECT = "import _socket, sys; way = _socket.socket(); way.settimeout(1); way.connect((sys.argv[1], int(sys.argv[2])))"
+"""Started for every pair: importing ``socket`` itself would take longer than the interpreter does."""
 Way = tuple[str, str, str]
 """Who connects to whom, and at which port."""
 

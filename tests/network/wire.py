@@ -5,6 +5,7 @@ from __future__ import annotations
 import random
 import struct
 from collections.abc import Callable, Iterable
+from functools import cache
 
 from meshkit_chaos.faults import LinkPolicy
 from meshkit_chaos.network.treatment import Tally, Treatment
@@ -14,6 +15,7 @@ S = 10**9
 TCP, UDP, ICMP = 6, 17, 1
 
 
+@cache
 def packet(
     *, size: int = 100, protocol: int = UDP, ports: tuple[int, int] = (4000, 5000), to: str = "10.1.2.3", fragment: int = 0
 ) -> bytes:

@@ -8,6 +8,7 @@ several outages, members that die (the fault's and others), counters that are re
 from __future__ import annotations
 
 import math
+from bisect import bisect_right
 from dataclasses import dataclass, field
 from random import Random
 from typing import Literal
@@ -92,7 +93,8 @@ class _Draw:
                 return float(not (self.out(at) and member == others[-1]))
             case "errors":
                 began = max((moment for moment in self.restarts.get(member, ()) if moment <= at), default=0)
-                return float(sum(began < event <= at for event in self.events.get(member, ())))
+                events = sorted(self.events.get(member, ()))
+                return float(bisect_right(events, at) - bisect_right(events, began))
 
 
 QUERIES: dict[Shape, tuple[str, str]] = {

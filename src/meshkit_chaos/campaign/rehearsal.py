@@ -25,6 +25,7 @@ from meshkit_chaos.judge.verdict import Verdict
 from meshkit_chaos.measure.sampler import Sampler, probes_of
 from meshkit_chaos.plan import Plan, fault_steps, make_plan, without_faults
 from meshkit_chaos.run.runner import Order, run_once
+from meshkit_chaos.run.sampling import FLUSH_IN_VIRTUAL_TIME_S
 from meshkit_chaos.scenario.environment import EnvironmentDescription
 from meshkit_chaos.scenario.model import Repeats, Scenario
 from meshkit_chaos.scenario.world import Expected, ScenarioTest, World, WorldWindow
@@ -175,6 +176,7 @@ def _order(plan: Plan, environment: StagedEnvironment, clock: VirtualClock, fold
         ),
         readers=(environment.told,),
         watched=False,
+        flush_every_s=FLUSH_IN_VIRTUAL_TIME_S,
     )
 
 

@@ -33,6 +33,7 @@ from meshkit_chaos.judge.verdict import Verdict
 from meshkit_chaos.measure.sampler import probes_of
 from meshkit_chaos.plan import Capabilities, Plan
 from meshkit_chaos.run.runner import Order, run_once
+from meshkit_chaos.run.sampling import FLUSH_IN_VIRTUAL_TIME_S
 from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.slo.codec import builtins
 
@@ -155,6 +156,7 @@ def _execute(plan: Plan, run: RunOf, night: Night, wall: ManualClock) -> None:
         make_sampler=lambda: sampler_for(plan, mesh, clock),
         readers=(mesh.told,),
         watched=False,
+        flush_every_s=FLUSH_IN_VIRTUAL_TIME_S,
     )
     began = clock.monotonic_ns()
     run_virtually(loop, _run_and_close(order, mesh, clock))

@@ -53,10 +53,22 @@ class MarkedProcess:
         return f"{self.pid}@{self.started}"
 
 
+def _read(pid: int | str, name: str) -> bytes:
+    """A file about a process. This is asked of all processes several times a second; a file object would double the cost."""
+    descriptor = os.open(f"/proc/{pid}/{name}", os.O_RDONLY)
+    try:
+        data = b""
+        while piece := os.read(descriptor, 65_536):
+            data += piece
+        return data
+    finally:
+        os.close(descriptor)
+
+
 def stat_of(pid: int) -> tuple[str, int] | None:
     """State letter and start time of a process; None if there is none."""
     try:
-        text = (_PROC / str(pid) / "stat").read_text(encoding="utf-8", errors="replace")
+        text = _read(pid, "stat").decode(errors="replace")
     except OSError:
         return None
     fields = text.rpartition(")")[2].split()  # the command name may hold spaces and brackets
@@ -80,10 +92,10 @@ def find_marked(marker: str) -> tuple[MarkedProcess, ...]:
         if not name.isdecimal():
             continue
         try:
-            with open(f"/proc/{name}/environ", "rb") as file:  # noqa: PTH123  # as above
-                variables = file.read().split(b"\0")
+            environ = _read(name, "environ")
         except OSError:
             continue
+        variables = environ.split(b"\0") if wanted in environ else []
         member = _value(variables, MEMBER_VARIABLE) if wanted in variables else _by_its_log(name, folder)
         if member is None:
             continue
@@ -133,12 +145,10 @@ def find_hidden(members: Mapping[str, tuple[str, ...]], *, data: str, children: 
 def _is_forbidden(pid: int) -> bool:
     """Whether it may not be looked into; that it is gone is something else."""
     try:
-        with (_PROC / str(pid) / "environ").open("rb"):
-            return False
-    except PermissionError:
-        return True
-    except OSError:
-        return False
+        os.close(os.open(f"/proc/{pid}/environ", os.O_RDONLY))
+    except OSError as error:
+        return isinstance(error, PermissionError)
+    return False
 
 
 def _hides_its_marker(pid: int, data: str) -> bool:

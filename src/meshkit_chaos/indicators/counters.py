@@ -6,7 +6,8 @@ lost makes a span doubtful: its rise is then a lower bound. Refuses nothing; wha
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from msgspec import Struct
+from msgspec.structs import replace
 
 from meshkit_chaos.indicators.facts import Facts
 from meshkit_chaos.indicators.rounds import Attendance, held_during, restarted_during, silence
@@ -16,8 +17,7 @@ from meshkit_chaos.promql import EvaluationError, Evaluator, NoData, Sample, Sto
 from meshkit_chaos.promql.series import Labels, label
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class CounterSpan:
+class CounterSpan(Struct, frozen=True, kw_only=True):
     """The time between two rounds. ``increase`` is None where it is not known, and ``reason`` says why.
 
     ``doubt``: why more than ``increase`` may have happened.
@@ -31,8 +31,7 @@ class CounterSpan:
     doubt: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class _Look:
+class _Look(Struct, frozen=True):
     """What one round gave: the counters by series, or why they are not known. ``lack``: which of them is missing."""
 
     round: Round

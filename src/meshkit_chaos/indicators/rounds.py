@@ -29,7 +29,7 @@ def silence(a_round: Round, held: frozenset[str]) -> str:
 
     Any member counts, whichever series the query reads: a member that was not asked may be the one that is out of the band.
     """
-    if a_round.doubt:
+    if a_round.doubt or not a_round.failed:
         return a_round.doubt
     failed = {member: cause for member, cause in a_round.failed.items() if member not in held}
     return "; ".join(f"no answer of {member}: {cause}" for member, cause in sorted(failed.items()))
@@ -61,5 +61,7 @@ class Attendance:
         now = self._evaluator.exported(storage, a_round.tick)
         if a_round.end <= ended:
             self._expected |= now
+        if self._expected <= now:
+            return ""
         restarted = restarted_during(facts.windows, ended, a_round.end)
         return self._evaluator.inputs.gone(self._expected, now, held=held | a_round.failed.keys(), restarted=restarted)

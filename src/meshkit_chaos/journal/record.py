@@ -137,6 +137,10 @@ class FaultWindow(Struct, frozen=True, kw_only=True):
 
 def fault_windows(record: Record) -> tuple[FaultWindow, ...]:
     """Every injection that was intended, in order of intent."""
+    return record.once("fault windows", lambda: _fault_windows(record))
+
+
+def _fault_windows(record: Record) -> tuple[FaultWindow, ...]:
     windows: dict[str, FaultWindow] = {}
     for entry in record.entries:
         note_fault(windows, entry)

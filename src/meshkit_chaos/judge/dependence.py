@@ -13,6 +13,7 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Iterator, Sequence
 from functools import lru_cache
+from operator import itemgetter, sub
 from typing import Final
 
 ERROR: Final = 0.01
@@ -61,11 +62,9 @@ def _roughness(ranks: Sequence[int], orders: Sequence[tuple[int, ...]]) -> int:
     """The least sum of steps round the cycle, without the longest step."""
     least = 2 * len(ranks) ** 2
     for order in orders:
-        before, total, longest = ranks[order[-1]], 0, 0
-        for index in order:
-            step = abs(ranks[index] - before)
-            before, total, longest = ranks[index], total + step, max(longest, step)
-        least = min(least, total - longest)
+        lined_up = itemgetter(order[-1], *order)(ranks)
+        steps = list(map(abs, map(sub, lined_up, lined_up[1:])))
+        least = min(least, sum(steps) - max(steps))
     return least
 
 

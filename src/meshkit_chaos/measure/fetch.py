@@ -9,12 +9,12 @@ from __future__ import annotations
 
 import asyncio
 import zlib
-from dataclasses import dataclass
 from functools import lru_cache
 from pathlib import Path
 from typing import Final
 
 import httpx2
+from msgspec import Struct
 
 from meshkit_chaos.network.clients import member_client
 from meshkit_chaos.scenario.metric_sources import TlsFiles
@@ -26,11 +26,11 @@ _FORMATS: Final = (
 )
 """Those of Prometheus 3, the plain one first: it spells names and buckets as the queries of most documents have them."""
 _GZIP: Final = 31
-_HEADERS: Final = {"Accept-Encoding": "identity"}
+_HEADERS: Final = {"Accept-Encoding": "identity", "Accept": _FORMATS.format("underscores")}
+_ANY_NAMES: Final = _HEADERS | {"Accept": _FORMATS.format("allow-utf-8")}
 
 
-@dataclass(frozen=True, slots=True)
-class Page:
+class Page(Struct, frozen=True):
     """``openmetrics``: the target declared that dialect. ``whole``: it said where the page ends, and it came that far."""
 
     body: bytes
@@ -38,8 +38,7 @@ class Page:
     whole: bool = True
 
 
-@dataclass(frozen=True, slots=True)
-class NoPage:
+class NoPage(Struct, frozen=True):
     """``cause`` is a phrase that follows the member's name and a colon."""
 
     cause: str
@@ -58,10 +57,9 @@ async def fetch(
 
     Only cancellation gets out of here.
     """
-    headers = {**_HEADERS, "Accept": _FORMATS.format("allow-utf-8" if any_names else "underscores")}
     try:
         async with asyncio.timeout(within.seconds):
-            return await _read(client, url, largest, headers)
+            return await _read(client, url, largest, _ANY_NAMES if any_names else _HEADERS)
     except TimeoutError:
         return NoPage(f"no whole answer within {max(1, round(within.ns / 10**6))}ms")  # what was left of the round, for people
     except httpx2.ConnectError as refused:
@@ -77,21 +75,24 @@ async def _read(client: httpx2.AsyncClient, url: str, largest: int, headers: dic
     async with client.stream("GET", _parsed(url), headers=headers, follow_redirects=True) as response:
         if response.status_code != httpx2.codes.OK:
             return NoPage(f"answered status {response.status_code}; expected 200")
-        kind = response.headers.get("content-type", "").lower()
+        told = dict(response.headers.items())  # each look-up in the headers themselves walks and decodes them
+        kind = told.get("content-type", "").lower()
         if "protobuf" in kind:
             return NoPage(f"answered {kind}, which was not asked for")
-        coding = response.headers.get("content-encoding", "identity").lower()
+        coding = told.get("content-encoding", "identity").lower()
         if coding not in {"identity", "gzip"}:
             return NoPage(f"answered with content-encoding {coding}, which was not asked for")
         body = await _unpacked(response, largest) if coding == "gzip" else await _plain(response, largest)
         if body is None:
             return NoPage(f"answered more than {largest} bytes")
-        whole = coding == "gzip" or "content-length" in response.headers or "transfer-encoding" in response.headers
+        whole = coding == "gzip" or "content-length" in told or "transfer-encoding" in told
         return Page(body, openmetrics="openmetrics" in kind, whole=whole)
 
 
 async def _plain(response: httpx2.Response, largest: int) -> bytes | None:
     """None where there is too much."""
+    if response.is_closed:  # all there already, as a simulated member's is
+        return response.content if len(response.content) <= largest else None
     body = bytearray()
     async for piece in response.aiter_bytes():  # nothing is decoded: the coding is identity
         body += piece

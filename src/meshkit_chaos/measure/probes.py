@@ -19,6 +19,8 @@ from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass, field
 from typing import Final
 
+from msgspec import Struct
+
 from meshkit_chaos.clock import Clock
 from meshkit_chaos.journal.recorder import Sample
 from meshkit_chaos.journal.samples import Round
@@ -42,8 +44,7 @@ _LATE: Final = 1.25
 """A failure after more than so many time-outs shows that the asker was late."""
 
 
-@dataclass(frozen=True, slots=True)
-class _Answer:
+class _Answer(Struct, frozen=True):
     """``broke``: how the probe itself did; then ``ok`` means nothing."""
 
     ok: bool

@@ -117,6 +117,7 @@ def labelled(samples: Sequence[Sample], *, member: str, is_up: bool) -> list[Sam
     return [*(sample for sample in own if sample[0] != mine), (mine, 1.0 if is_up else 0.0)]
 
 
+@lru_cache(maxsize=1024)
 def up_labels(member: str) -> Labels:
     """The series that says whether a member's scrape gave something usable."""
     return labels_of("up", {"instance": member, "member": member})

@@ -40,6 +40,8 @@ _AGENT_COMMAND: Final = re.compile(r"##(?=(?:vso)?\[)", re.IGNORECASE)
 def visible(text: str) -> str:
     """Write every unprintable character as its code; newlines and tabs stay. A command to a CI agent is broken up."""
     text = _AGENT_COMMAND.sub("# #", text) if "##" in text else text
+    if text.isprintable():
+        return text
     return "\n".join(line if line.isprintable() else _told(line) for line in text.split("\n"))
 
 

@@ -20,7 +20,7 @@ from meshkit_chaos.judge.verdict import Finding, InvocationVerdict, Repetition, 
 from meshkit_chaos.report.escape import one_line, visible
 from meshkit_chaos.report.wording import ENVIRONMENT, MEANING, OUTCOME, interval, limit, sentence_of, subject_text
 
-_ILLEGAL: Final = re.compile("[^\t\n\u0020-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]")
+_ILLEGAL: Final = re.compile(r"[\x00-\x08\x0b-\x1f\ud800-\udfff\ufffe\uffff]")
 _TYPE: Final[dict[VerdictName, str]] = {
     "fail": "objective missed",
     "inconclusive": "inconclusive",

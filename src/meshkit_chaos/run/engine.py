@@ -25,7 +25,7 @@ from meshkit_chaos.run.deaths import Deaths
 from meshkit_chaos.run.live_indicators import NO_LAG, Sight
 from meshkit_chaos.run.machine import State, excused, step
 from meshkit_chaos.run.prerequisites import check_prerequisites
-from meshkit_chaos.run.sampling import Measuring, SampleOutlet, Sampling
+from meshkit_chaos.run.sampling import FLUSH_EVERY_S, Measuring, SampleOutlet, Sampling
 from meshkit_chaos.run.steadying import Steadying, awaited
 from meshkit_chaos.run.undoing import compared, deployed_anew
 from meshkit_chaos.scenario.kinds.table import kind_of
@@ -52,6 +52,7 @@ class Engine:
         make_sampler: Callable[[], Sampling],
         collect_logs: CollectLogs | None = None,
         find_leaks: Callable[[], list[ev.SecretLeaked]] = list,
+        flush_every_s: float = FLUSH_EVERY_S,
     ) -> None:
         self._plan = plan
         self._environment = environment
@@ -70,7 +71,13 @@ class Engine:
         self._measuring = Measuring(
             make_sampler,
             self._sight_of,
-            SampleOutlet(record=self._append, keep=journal.write_block, lose=self._lose_record, broke=self._background_broke),
+            SampleOutlet(
+                record=self._append,
+                keep=journal.write_block,
+                lose=self._lose_record,
+                broke=self._background_broke,
+                every_s=flush_every_s,
+            ),
         )
         self._steadying = Steadying(
             indicators=awaited(plan.scenario),

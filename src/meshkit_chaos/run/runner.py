@@ -23,7 +23,7 @@ from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.store import Journal, Reader
 from meshkit_chaos.plan import Plan
 from meshkit_chaos.run.engine import CollectLogs, Engine
-from meshkit_chaos.run.sampling import Sampling
+from meshkit_chaos.run.sampling import FLUSH_EVERY_S, Sampling
 from meshkit_chaos.run.signals import told_in_loop
 from meshkit_chaos.run.watchdog import NOTHING_MORE, Then, Watchdog
 
@@ -55,6 +55,7 @@ class Order:
     leases: tuple[int, ...] = ()
     then: Then = NOTHING_MORE
     watched: bool = True
+    flush_every_s: float = FLUSH_EVERY_S
     on_second_signal: Callable[[], None] = field(default=lambda: None)
 
 
@@ -76,6 +77,7 @@ async def run_once(order: Order, clock: Clock) -> ev.Outcome:
             make_sampler=order.make_sampler,
             collect_logs=order.collect_logs,
             find_leaks=lambda: find_leaks(order.folder, order.redactor),
+            flush_every_s=order.flush_every_s,
         )
         if order.watched:
             try:

@@ -18,7 +18,9 @@ from meshkit_chaos.journal.recorder import Recorder
 from meshkit_chaos.journal.samples import Round
 from meshkit_chaos.run.live_indicators import Sight
 
-_FLUSH_EVERY_S: Final = 1.0
+FLUSH_EVERY_S: Final = 1.0
+FLUSH_IN_VIRTUAL_TIME_S: Final = 60.0
+"""A virtual second passes faster than a file is synced, and nobody follows such a run."""
 _LAST_ROUNDS_S: Final = 2.0
 
 
@@ -40,13 +42,14 @@ class SampleOutlet:
     """Where measuring puts what comes of it.
 
     ``record`` appends an event; ``keep`` writes a block and gives its name, or raises JournalUnwritable, of which ``lose`` is
-    told; ``broke`` hears of whatever breaks in the background.
+    told; ``broke`` hears of whatever breaks in the background. ``every_s``: how often a block is written.
     """
 
     record: Callable[[ev.AnyEvent], object]
     keep: Callable[[bytes], str]
     lose: Callable[[JournalUnwritable], None]
     broke: Callable[[BaseException], None]
+    every_s: float = FLUSH_EVERY_S
 
 
 class Measuring:
@@ -89,7 +92,7 @@ class Measuring:
 
     async def _flush_often(self) -> None:
         while True:
-            await asyncio.sleep(_FLUSH_EVERY_S)
+            await asyncio.sleep(self._outlet.every_s)
             self._flush()
 
     def _flush(self) -> None:

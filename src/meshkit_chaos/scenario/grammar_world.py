@@ -86,7 +86,7 @@ Value = Annotated[
 SpanOrNever = Annotated[
     Duration | Literal["never"], PlainValidator(_span_or_never), Looks("duration or never", **_SPAN_OR_NEVER)
 ]
-Number = Annotated[float, BeforeValidator(lambda given: float(given) if type(given) is int else given), Field(ge=0)]
+Number = Annotated[float, Field(ge=0), BeforeValidator(lambda given: float(given) if type(given) is int else given)]
 
 
 def _as_list(value: object) -> object:

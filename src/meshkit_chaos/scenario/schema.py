@@ -6,8 +6,10 @@ only lint can tell.
 
 from __future__ import annotations
 
+import json
 from collections import ChainMap
 from collections.abc import Iterator
+from functools import cache
 from typing import Any, Final, Literal
 
 from pydantic import BaseModel
@@ -84,11 +86,17 @@ def _any_of(meanings: list[dict[str, Any]]) -> dict[str, Any]:
 
 def model_schema(model: type[BaseModel], *, title: str) -> dict[str, Any]:
     """The schema of a grammar's model, before what pydantic cannot say of it is added."""
-    raw = model.model_json_schema(ref_template="#/definitions/{model}")
+    raw = json.loads(_as_pydantic_has_it(model))
     definitions = {_name(name): _draft_7(schema) for name, schema in sorted(raw.pop("$defs", {}).items())}
     body = _draft_7(raw)
     body["title"] = title
     return {"$schema": "http://json-schema.org/draft-07/schema#", **body, "definitions": definitions}
+
+
+@cache
+def _as_pydantic_has_it(model: type[BaseModel]) -> str:
+    """As text, so that each caller changes a copy of its own."""
+    return json.dumps(model.model_json_schema(ref_template="#/definitions/{model}"))
 
 
 def _draft_7(schema: Any) -> Any:

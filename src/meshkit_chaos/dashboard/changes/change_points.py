@@ -18,7 +18,7 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from heapq import nlargest
 from itertools import accumulate, combinations, pairwise
-from math import exp, inf, lgamma, log, log1p
+from math import copysign, exp, inf, lgamma, log, log1p
 from typing import Final
 
 from msgspec import Struct
@@ -276,13 +276,16 @@ def _height(values: _Values, wanted: float, drawn: int, t: float, s: float) -> f
     if t < 0:
         return inf
     places = [(t * one + s, often) for one, often in values]
-    return sum(often * (max(one, 0.0) + log1p(exp(-abs(one)))) for one, often in places) - t * wanted - s * drawn
+    return (
+        sum(often * (one + log1p(exp(-one)) if one > 0 else log1p(exp(one))) for one, often in places) - t * wanted - s * drawn
+    )
 
 
 def _newton(values: _Values, wanted: float, drawn: int, t: float, s: float) -> tuple[float, float]:
     down_t, down_s, tt, ts, ss = wanted, float(drawn), 0.0, 0.0, 0.0
     for one, often in values:
-        share = 1 / (1 + exp(-max(-_STEEP, min(_STEEP, t * one + s))))
+        place = t * one + s
+        share = 1 / (1 + exp(-(place if -_STEEP < place < _STEEP else copysign(_STEEP, place))))
         weight = often * share * (1 - share)
         down_t -= often * share * one
         down_s -= often * share

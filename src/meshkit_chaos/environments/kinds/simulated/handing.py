@@ -6,8 +6,7 @@ request goes through the whole stack, to the same members.
 
 from __future__ import annotations
 
-import contextlib
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import Awaitable, Callable
 from functools import lru_cache
 from typing import Any
 
@@ -24,10 +23,22 @@ class HandingClient(httpx2.AsyncClient):
         super().__init__(transport=_Transport(answers), trust_env=False)
         self._answers = answers
 
-    @contextlib.asynccontextmanager
-    async def stream(self, method: str, url: httpx2.URL | str, **rest: Any) -> AsyncIterator[httpx2.Response]:
+    def stream(self, method: str, url: httpx2.URL | str, **rest: Any) -> Any:
         del method, rest  # a member looks at the path only
-        yield await self._answers(*_asked(str(url)))
+        return _Handed(self._answers, str(url))
+
+
+class _Handed:
+    """An answer for ``async with``. A generator would do, and be entered in the loop's books each time."""
+
+    def __init__(self, answers: Answers, url: str) -> None:
+        self._answers, self._url = answers, url
+
+    def __aenter__(self) -> Awaitable[httpx2.Response]:
+        return self._answers(*_asked(self._url))
+
+    async def __aexit__(self, *raised: object) -> None:
+        """Nothing was opened."""
 
 
 class _Transport(httpx2.AsyncBaseTransport):

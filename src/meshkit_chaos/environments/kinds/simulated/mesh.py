@@ -85,8 +85,6 @@ class Mesh:
         """Let everything happen that is due by ``now``."""
         self._now = now
         able = [member for member in self.members.values() if member.able and member.ready_at <= now]
-        willing = sorted(able, key=lambda member: member.stepped_down)
-        electable = next((member for member in willing if self.may_lead(member, able)), None)
         if self._leads_on(able) and not (self.sticky and self.lost_at is not None):
             if self.lease is not None and self.leader is not None:
                 leader = self.members[self.leader]
@@ -94,6 +92,8 @@ class Mesh:
                 let_early_ones_lead(self, able, now)
             self.lost_at = None
             return
+        willing = sorted(able, key=lambda member: member.stepped_down)
+        electable = next((member for member in willing if self.may_lead(member, able)), None)
         if self.lost_at is None:
             self.lost_at = now
         if self.lease is not None and self.lease.terms.store and not self._leased(self.leader):

@@ -231,7 +231,9 @@ class StagedEnvironment(SimulatedEnvironment):
         return next((name for name in reversed(able) if name != self.mesh.leader), able[-1] if able else None)
 
     def _open(self, windows: Sequence[WorldWindow], now: int, name: str) -> bool:
-        return any(window.holds(now, self._marks) for window in windows if not window.names or name in window.names)
+        return bool(windows) and any(
+            window.holds(now, self._marks) for window in windows if not window.names or name in window.names
+        )
 
     def _in_order(self, now: int) -> bool:
         """Whether there is a leader who can lead: what ``good`` and ``bad`` of a world's series follow."""
