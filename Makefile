@@ -3,23 +3,37 @@ PYTHON ?= python3
 VENV   ?= .venv
 OUT    ?= chaos-results/demo-$(shell date +%Y%m%d-%H%M%S)
 WORKERS ?= 2
-# the slow tests wait for real meshes more than they compute
+# tests of the lab wait for real meshes more than they compute
 SLOW_WORKERS ?= 3
 BIN := $(VENV)/bin
+# most of what the tools bring is never imported, and the rest is compiled when it is
+INSTALL := $(BIN)/python -m pip install -q --disable-pip-version-check --no-compile
+# each half of `ci` remembers its own failures, since they run side by side
+PYTEST = $(BIN)/python -m pytest -o cache_dir=.pytest_cache/$@
+# a file stays with one worker, which builds its fixtures once
+BY_FILE := -n $(WORKERS) --dist loadfile --no-loadscope-reorder
 # images of containers often forbid it; every process of the tests would then compile all that it imports
 export PYTHONDONTWRITEBYTECODE :=
 
-.PHONY: demo test ci lint check bench docs lock clean
+.PHONY: demo test ci quick lab rest check bench docs lock clean
 .DELETE_ON_ERROR:
 
 demo: $(VENV)/.lab  ## Break a small real mesh and look at the report.
 	$(BIN)/meshkit-chaos demo --out $(OUT)
 
-test: $(VENV)/.dev check  ## Everything that is fast, and every rule of the house.
-	$(BIN)/python -m pytest -n $(WORKERS) -m "not slow"
+test: check quick  ## Everything that is fast, and every rule of the house.
 
 ci: $(VENV)/.ci check  ## The slow proofs too.
-	MESHKIT_CHAOS_THOROUGH=1 $(BIN)/python -m pytest -n $(SLOW_WORKERS) --dist worksteal
+	$(MAKE) --jobs 2 --keep-going lab rest
+
+quick: $(VENV)/.dev  ## The fast tests alone.
+	$(BIN)/python -m pytest $(BY_FILE) -m "not slow"
+
+lab: $(VENV)/.ci  ## The half of `ci` that waits for real meshes.
+	MESHKIT_CHAOS_THOROUGH=1 $(PYTEST) -n $(SLOW_WORKERS) --dist worksteal --durations 25 -m lab
+
+rest: $(VENV)/.ci  ## The half that computes meanwhile.
+	MESHKIT_CHAOS_THOROUGH=1 $(PYTEST) $(BY_FILE) --durations 25 -m "not lab"
 
 check: $(VENV)/.dev  ## Formatting, lint, types, import contract.
 	$(BIN)/ruff format --check .
@@ -49,15 +63,15 @@ $(VENV)/bin/python:
 	$(PYTHON) -m venv $(VENV)
 
 $(VENV)/.lab: requirements/lab.txt pyproject.toml | $(VENV)/bin/python
-	$(BIN)/python -m pip install -q --disable-pip-version-check --require-hashes -r requirements/lab.txt
-	$(BIN)/python -m pip install -q --disable-pip-version-check --no-deps -e .
+	$(INSTALL) --require-hashes -r requirements/lab.txt
+	$(INSTALL) --no-deps -e .
 	touch $@
 
 $(VENV)/.dev: requirements/dev.txt pyproject.toml | $(VENV)/bin/python
-	$(BIN)/python -m pip install -q --disable-pip-version-check --require-hashes -r requirements/dev.txt
-	$(BIN)/python -m pip install -q --disable-pip-version-check --no-deps --no-build-isolation -e .
+	$(INSTALL) --require-hashes -r requirements/dev.txt
+	$(INSTALL) --no-deps --no-build-isolation -e .
 	touch $@ $(VENV)/.lab
 
 $(VENV)/.ci: requirements/ci.txt $(VENV)/.dev
-	$(BIN)/python -m pip install -q --disable-pip-version-check --require-hashes -r requirements/ci.txt
+	$(INSTALL) --require-hashes -r requirements/ci.txt
 	touch $@

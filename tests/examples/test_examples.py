@@ -16,7 +16,16 @@ pytestmark = pytest.mark.slow  # whole examples are run
 
 ROOT = Path(__file__).parents[2] / "examples"
 EXAMPLES = sorted({path.parent for path in ROOT.glob("*/chaos-scenarios*.yaml")})
+
+
+def is_typed(file: Path) -> bool:
+    """Whether its README runs it and shows that all came out: ``tests/docs`` types that, and once is enough."""
+    shown = rf"^\$ meshkit-chaos test {re.escape(file.name)} --strict\n\d+ tests, all as expected; (\d+) of \1 objectives"
+    return re.search(shown, file.with_name("README.md").read_text(encoding="utf-8"), re.MULTILINE) is not None
+
+
 TESTS = sorted(ROOT.glob("*/*.test.yaml"))
+UNTYPED = [file for file in TESTS if not is_typed(file)]
 TESTED = sorted({path.parent for path in TESTS})
 
 
@@ -27,7 +36,7 @@ def test_the_documents_lint_clean(folder: Path, capsys: pytest.CaptureFixture[st
     assert "0 errors, 0 warnings" in "".join(capsys.readouterr())
 
 
-@pytest.mark.parametrize("file", TESTS, ids=lambda file: f"{file.parent.name}/{file.name}")
+@pytest.mark.parametrize("file", UNTYPED, ids=lambda file: f"{file.parent.name}/{file.name}")
 def test_the_tests_come_out_as_they_say(file: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """All tests are as expected, and every key objective was seen failing."""
     code = run(["test", str(file), "--strict"])
