@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
+from meshkit_chaos.indicators import Follower, probes_of
 from meshkit_chaos.plan import Plan, counted_from, step_of
 
 _OF_SETTLING: Final = 2 * 10**9
@@ -48,8 +49,8 @@ def _of_step(instants: Mapping[str, int], step_id: str | None) -> list[int]:
 
 
 def _margin(plan: Plan) -> int:
-    """Three rounds of the slowest source: the last one must have been asked and answered before the end."""
-    rounds = [plan.round_every.ns]
-    rounds += [indicator.probe.every.ns for indicator in plan.scenario.indicators if indicator.probe]
-    waits = [indicator.probe.timeout.ns for indicator in plan.scenario.indicators if indicator.probe]
-    return 3 * max(rounds) + max(waits, default=0)
+    """Three rounds of the slowest source that is read: the last one must have been asked and answered before the end."""
+    probes = probes_of(plan.scenario.indicators)
+    read = {source for indicator in plan.scenario.indicators for source in Follower(indicator, probes).sources}
+    rounds = [(probes[source].every if source in probes else plan.round_every).ns for source in read]
+    return 3 * max(rounds, default=plan.round_every.ns) + max((probe.timeout.ns for probe in probes.values()), default=0)
