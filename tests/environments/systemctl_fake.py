@@ -1,14 +1,13 @@
 """``systemctl`` for machines without systemd: units of ``Restart=always``, and only the words that systemctl(1) documents.
 
-States lie in ``units.json`` beside it. A unit whose processes were killed is started again before the next command, unless
+States lie in a file beside it. A unit whose processes were killed is started again before the next command, unless
 that is a stop: so does systemd after ``RestartSec``. Too many starts without ``reset-failed`` are refused.
 """
 
-import json
+import marshal  # started fifty times in a test: json and pathlib would be three quarters of each
 import sys
-from pathlib import Path
 
-FILE = Path(__file__).with_name("units.json")
+FILE = f"{__file__}.units"
 BURST = 5
 USUAL = {"SubState": "running", "FreezerState": "running", "InvocationID": "1", "starts": 1}
 
@@ -23,7 +22,9 @@ def started(unit: dict) -> None:
 def main() -> None:
     options = [word for word in sys.argv[1:] if word.startswith("--")]
     verb, name = (word for word in sys.argv[1:] if not word.startswith("--"))
-    units = json.loads(FILE.read_text()) if FILE.exists() else {}
+    with open(FILE, "a+b") as file:  # noqa: PTH123  # see the imports
+        file.seek(0)
+        units = marshal.load(file) if file.peek() else {}  # written below
     unit = units.setdefault(name, dict(USUAL))
     if unit["SubState"] == "auto-restart" and verb != "stop":
         started(unit)
@@ -42,7 +43,8 @@ def main() -> None:
             sys.stdout.write(unit[options[0].partition("=")[2]] + "\n")
         case _:
             sys.exit(f"systemctl(1) does not have: {' '.join(sys.argv[1:])}")
-    FILE.write_text(json.dumps(units))
+    with open(FILE, "wb") as file:  # noqa: PTH123  # see the imports
+        marshal.dump(units, file)
 
 
 main()

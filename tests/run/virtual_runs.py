@@ -30,6 +30,7 @@ from meshkit_chaos.judge.verdict import Verdict
 from meshkit_chaos.measure.machine import MachineSource
 from meshkit_chaos.plan import Plan, capabilities_of, make_plan
 from meshkit_chaos.run.runner import Order, run_once
+from meshkit_chaos.run.sampling import FLUSH_IN_VIRTUAL_TIME_S
 from meshkit_chaos.scenario.environment import EnvironmentDescription
 from meshkit_chaos.scenario.load import load_environment, load_scenarios
 from meshkit_chaos.scenario.model import Scenario, ScenarioFile
@@ -167,6 +168,7 @@ class Staged:
             make_sampler=lambda: sampler_for(plan, self.mesh, clock, machine=self.machine(clock) if self.machine else None),
             readers=(lambda entry: self.interfere(self, entry),),
             watched=False,
+            flush_every_s=FLUSH_IN_VIRTUAL_TIME_S,
         )
         run_virtually(self.loop, self._work(order, clock))
 
