@@ -68,17 +68,10 @@ class Engine:
         self._undoing: set[asyncio.Task[None]] = set()
         self._timers: list[asyncio.TimerHandle] = []
         self._actor = Actor(plan, environment, clock, fact=self.fact, tell=self._tell)
-        self._measuring = Measuring(
-            make_sampler,
-            self._sight_of,
-            SampleOutlet(
-                record=self._append,
-                keep=journal.write_block,
-                lose=self._lose_record,
-                broke=self._background_broke,
-                every_s=flush_every_s,
-            ),
+        outlet = SampleOutlet(
+            record=self._append, keep=journal.write_block, lose=self._lose_record, broke=self._background_broke
         )
+        self._measuring = Measuring(make_sampler, self._sight_of, outlet, flush_every_s=flush_every_s)
         self._steadying = Steadying(
             indicators=awaited(plan.scenario),
             clock=clock,

@@ -42,25 +42,30 @@ class SampleOutlet:
     """Where measuring puts what comes of it.
 
     ``record`` appends an event; ``keep`` writes a block and gives its name, or raises JournalUnwritable, of which ``lose`` is
-    told; ``broke`` hears of whatever breaks in the background. ``every_s``: how often a block is written.
+    told; ``broke`` hears of whatever breaks in the background.
     """
 
     record: Callable[[ev.AnyEvent], object]
     keep: Callable[[bytes], str]
     lose: Callable[[JournalUnwritable], None]
     broke: Callable[[BaseException], None]
-    every_s: float = FLUSH_EVERY_S
 
 
 class Measuring:
     """Of one run, from ``start`` to ``stop``. Before and after, nothing is in the background."""
 
     def __init__(
-        self, make_sampler: Callable[[], Sampling], make_sight: Callable[[Sampling], Sight], outlet: SampleOutlet
+        self,
+        make_sampler: Callable[[], Sampling],
+        make_sight: Callable[[Sampling], Sight],
+        outlet: SampleOutlet,
+        *,
+        flush_every_s: float,
     ) -> None:
         self._make_sampler = make_sampler
         self._make_sight = make_sight
         self._outlet = outlet
+        self._flush_every_s = flush_every_s
         self._sampler: Sampling | None = None
         self._sight: Sight | None = None
         self._background: list[asyncio.Task[None]] = []
@@ -92,7 +97,7 @@ class Measuring:
 
     async def _flush_often(self) -> None:
         while True:
-            await asyncio.sleep(self._outlet.every_s)
+            await asyncio.sleep(self._flush_every_s)
             self._flush()
 
     def _flush(self) -> None:
