@@ -68,11 +68,12 @@ class Sight:
                 continue
             seen = self.points[name]
             seen.append(point)
-            reading = reading_of(self._indicators[name], point)
             if len(seen) == 1 or seen[-2].state != point.state:
-                self._told(reading)
+                self._told(reading_of(self._indicators[name], point))
                 self._pace(name, follower, bad=point.state == "bad")
-            self._feed_guards(replace(reading, silent=point.state == "unknown" and self._silent(follower, round_)))
+            if any(guard.indicator == name for guard in self._guards):
+                reading = reading_of(self._indicators[name], point)
+                self._feed_guards(replace(reading, silent=point.state == "unknown" and self._silent(follower, round_)))
         changed, self._changed = self._changed, asyncio.Event()
         changed.set()
 
