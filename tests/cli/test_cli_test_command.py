@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import signal
 import xml.etree.ElementTree as ET
 from pathlib import Path
 
 import pytest
 from command_lines import command
+
+from meshkit_chaos.environments.kinds.simulated.staged import StagedEnvironment
 
 TESTS = """version: 1
 scenarios: chaos-scenarios.yaml
@@ -182,3 +185,21 @@ def test_the_schema_of_test_documents_is_printed() -> None:
     assert ended.code == 0
     assert ended.data["title"] == "meshkit-chaos tests"
     assert "World" in ended.data["definitions"]
+
+
+def test_ctrl_c_ends_all_tests_and_blames_none(monkeypatch: pytest.MonkeyPatch) -> None:
+    """It is meant for the command, and not for the one run that happens to hear it."""
+    deploy = StagedEnvironment.deploy
+
+    async def interrupted(environment: StagedEnvironment) -> object:
+        signal.raise_signal(signal.SIGINT)
+        return await deploy(environment)
+
+    monkeypatch.setattr(StagedEnvironment, "deploy", interrupted)
+    write(TESTS)
+    before = signal.signal(signal.SIGINT, signal.default_int_handler)  # a suite in the background ignores it
+    try:
+        ended = command("test")
+    finally:
+        signal.signal(signal.SIGINT, before)
+    assert (ended.code, ended.out) == (2, "")

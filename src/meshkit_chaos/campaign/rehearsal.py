@@ -6,6 +6,7 @@ nothing outside this process: members, roles and checks are staged. The record i
 
 from __future__ import annotations
 
+import signal
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import partial
@@ -19,6 +20,7 @@ from meshkit_chaos.environments.kinds.simulated.staged import StagedEnvironment,
 from meshkit_chaos.environments.protocol import asked_from
 from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_virtually
 from meshkit_chaos.errors import CannotRun
+from meshkit_chaos.journal.events import SignalReceived
 from meshkit_chaos.journal.reading import read_record
 from meshkit_chaos.judge.judge import judge, refused
 from meshkit_chaos.judge.verdict import Verdict
@@ -126,7 +128,10 @@ def staged(
         return refused(once, run=_RUN, reason=error.message, subject={})
     plan = without_faults(plan) if control else plan
     run_virtually(loop, _run(_order(plan, environment, clock, folder), environment, clock))
-    return judge(read_record(folder))
+    record = read_record(folder)
+    for _, received in record.of(SignalReceived):  # meant for the command: no world sends one
+        signal.raise_signal(signal.Signals[received.signal])
+    return judge(record)
 
 
 def taking_place(world: World, scenario: Scenario) -> World:
