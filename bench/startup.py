@@ -7,12 +7,12 @@ people wait for at a prompt; over 100 ms is too slow.
 from __future__ import annotations
 
 import argparse
+import resource
 import shutil
 import statistics
 import subprocess
 import sys
 import tempfile
-import time
 from collections.abc import Sequence
 from importlib import resources
 from pathlib import Path
@@ -20,33 +20,50 @@ from typing import Final
 
 AIM_MS: Final = 60
 TOO_SLOW_MS: Final = 100
+READING: Final = "import click, msgspec, pydantic, yaml; pydantic.create_model('One', key=(int, pydantic.Field()))"
+LIBRARIES: Final = {
+    "lint": f"{READING}; import promql_parser; promql_parser.parse('up')",
+    "gate check": f"{READING}; import sqlalchemy; sqlalchemy.create_engine('sqlite://').connect()",
+}
+"""What a command would cost if our own code cost nothing."""
+POLICY: Final = "version: 1\nmatch: commit\nsimulated: accepted\nrequirements: [{id: all, scenarios: ['*']}]\n"
+SUBJECT: Final = "--subject=commit=9fceb02d"
 
 
-def timed(command: Sequence[str], *, times: int, folder: Path) -> list[float]:
-    """Milliseconds of each whole process. The first one, which fills caches, is not counted."""
-    spans = []
-    for _ in range(times + 1):
-        start = time.perf_counter()
-        done = subprocess.run(command, cwd=folder, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, check=False)
-        spans.append((time.perf_counter() - start) * 1000)
-        if done.returncode:
-            raise SystemExit(f"{' '.join(command)} ended with {done.returncode}")
-    return spans[1:]
+def timed(command: Sequence[str], folder: Path) -> float:
+    """Milliseconds of processor of one whole process: on a quiet machine, what one waits for."""
+    before = resource.getrusage(resource.RUSAGE_CHILDREN)
+    done = subprocess.run(command, cwd=folder, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, check=False)
+    after = resource.getrusage(resource.RUSAGE_CHILDREN)
+    if done.returncode:
+        raise SystemExit(f"{' '.join(command)} ended with {done.returncode}")
+    return (after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime) * 1000
+
+
+def libraries_of(command: str) -> list[str]:
+    return [sys.executable, "-c", f"import gc; gc.disable(); {LIBRARIES[command]}; gc.freeze()"]
 
 
 def measured(times: int) -> dict[str, list[float]]:
-    """Each command by the name that the table shows."""
+    """Each command by the name that the table shows. They take turns; the first turn fills caches and is not counted."""
     tool = shutil.which("meshkit-chaos", path=str(Path(sys.executable).parent)) or "meshkit-chaos"
     with tempfile.TemporaryDirectory() as name, resources.as_file(resources.files("meshkit_chaos") / "demo") as demo:
         folder = Path(name)
-        shutil.copytree(demo, folder, dirs_exist_ok=True)
+        shutil.copytree(demo, folder / "demo")
+        for words in (["init", "--simulated"], ["run", SUBJECT, "--out", "night"], ["history", "import", "night"]):
+            timed([tool, *words], folder)
+        (folder / "chaos-gate.yaml").write_text(POLICY, encoding="utf-8")
         commands = {
             "python -c pass": [sys.executable, "-c", "pass"],
             "--version": [tool, "--version"],
             "--help": [tool, "--help"],
-            "lint (demo)": [tool, "lint", "chaos-scenarios.yaml"],
+            "lint (demo)": [tool, "lint", "demo/chaos-scenarios.yaml"],
+            "lint's libraries": libraries_of("lint"),
+            "gate check": [tool, "gate", "check", SUBJECT],
+            "gate's libraries": libraries_of("gate check"),
         }
-        return {title: timed(command, times=times, folder=folder) for title, command in commands.items()}
+        turns = [{title: timed(command, folder) for title, command in commands.items()} for _ in range(times + 1)]
+        return {title: [turn[title] for turn in turns[1:]] for title in commands}
 
 
 def table(found: dict[str, list[float]]) -> str:
@@ -66,7 +83,7 @@ def table(found: dict[str, list[float]]) -> str:
 def main() -> int:
     """Measure and print."""
     parser = argparse.ArgumentParser(description="Start-up times of meshkit-chaos as whole processes.")
-    parser.add_argument("-n", type=int, default=20, help="how often each is started (default 20)")
+    parser.add_argument("-n", type=int, default=10, help="how often each is started (default 10)")
     sys.stdout.write(table(measured(parser.parse_args().n)) + "\n")
     return 0
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import subprocess
 import sys
 
-_LOADED = "import sys, meshkit_chaos.run.watchdog_main; print({'pydantic', 'yaml', 'jinja2'} & sys.modules.keys())"
+_LOADED = "import sys, meshkit_chaos.run.watchdog_main; print({'pydantic', 'yaml', 'jinja2', 'httpx2'} & sys.modules.keys())"
 
 
 def test_a_watchdog_needs_no_grammar() -> None:

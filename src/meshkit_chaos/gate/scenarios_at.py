@@ -9,7 +9,6 @@ from msgspec import Struct
 
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.gate.protected import read_at, run_git
-from meshkit_chaos.scenario.load import load_scenarios
 
 
 class _Found(Struct, frozen=True, kw_only=True):
@@ -47,6 +46,8 @@ class ScenariosAt:
 
 
 def _ids(data: bytes, path: str) -> frozenset[str] | None:
+    from meshkit_chaos.scenario.load import load_scenarios  # noqa: PLC0415  # a gate without a ref reads no scenarios
+
     value = load_scenarios(data, path=path).value
     return None if value is None else frozenset(one.id for one in value.scenarios)
 

@@ -31,7 +31,7 @@ from meshkit_chaos.scenario.refusal import Refuse
 from meshkit_chaos.scenario.yaml_positions import Node, compose
 from meshkit_chaos.slo import Duration
 
-__all__ = ["Loaded", "admitted", "load_environment", "load_scenarios", "loaded", "without_echoes"]
+__all__ = ["Loaded", "load_environment", "load_scenarios"]
 
 
 def load_scenarios(
