@@ -16,14 +16,14 @@ from pathlib import Path
 from typing import Any
 
 TINY_MESH = Path(__file__).with_name("tiny_mesh")
-AUTHORS = ("Ada Okafor", "Jürgen Weiß", "李明")
+AUTHORS = ("李明", "Jürgen Weiß", "Ada Okafor")
 
 
 def silence(milliseconds: int) -> dict[str, str]:
     return {"election.h": f"#define SILENCE_MS {milliseconds}\n"}
 
 
-def retries(*, percent: int, milliseconds: int = 900) -> dict[str, str]:
+def retries(*, percent: int, milliseconds: int = 1100) -> dict[str, str]:
     return {"retries.h": f"#define RETRY_PERCENT {percent}\n#define RETRY_MS {milliseconds}\n"}
 
 

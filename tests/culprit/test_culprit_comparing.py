@@ -9,7 +9,8 @@ from made_up_histories import SECOND, compared, measured, trial_of
 
 from meshkit_chaos.culprit.comparing import FALSE_CLAIMS, BuildDifference, differences
 from meshkit_chaos.culprit.comparison_text import overall
-from meshkit_chaos.culprit.trials import ObjectiveResult
+from meshkit_chaos.culprit.trials import ObjectiveResult, results_of
+from meshkit_chaos.judge.verdict import Finding, Measurement, Verdict
 from thoroughness import examples
 
 Runs = list[ObjectiveResult | None]
@@ -43,7 +44,7 @@ def test_a_difference_is_told_with_its_bounds(base: Runs, head: Runs, verdict: s
     assert overall([found])[0] == verdict
 
 
-@pytest.mark.parametrize("scenarios", [1, 5])
+@pytest.mark.parametrize("scenarios", [1, pytest.param(5, marks=pytest.mark.slow)])
 def test_equal_builds_are_seldom_called_different_and_a_doubling_is_found(scenarios: int) -> None:
     """In a thousand comparisons with the default number of runs, however many scenarios each has."""
     seeds = range(examples(1000))
@@ -61,3 +62,20 @@ def test_slower_is_said_exactly_where_scipy_rejects() -> None:
         base, head = ([int(chance.gauss(mean, 1) * SECOND) for _ in range(12)] for mean in (10, 11))
         found = difference(*([ObjectiveResult(failed=False, lo=time, hi=time) for time in times] for times in (base, head)))
         assert (found.kind == "slower") == (stats.wilcoxon(head, base, alternative="greater").pvalue <= FALSE_CLAIMS / 4)
+
+
+@pytest.mark.parametrize(
+    ("lo", "hi", "around", "kept"),
+    [(95, 105, "pass", True), (20, 300, "pass", False), (150, 160, "pass", False), (95, 105, "invalid", False)],
+)
+def test_a_time_too_close_to_call_still_counts_as_a_time(lo: int, hi: int, around: str, kept: bool) -> None:
+    """One with gaps does not, nor a failure that a busy machine excuses, nor one of an invalid run."""
+    time = Measurement(lo=lo, hi=hi, limit=100, resolution=10, window=(0, 400))
+    findings = (
+        Finding(about="objective", id="leader", verdict="inconclusive", sentence="", measured=time),
+        Finding(about="assumption", id="steady", verdict=around, sentence=""),
+    )
+    run = Verdict(
+        run="", scenario="", title="", verdict="inconclusive", outcome="completed", environment="clean", findings=findings
+    )
+    assert [one.verdict for one in results_of(run).values()] == ["inconclusive"] * kept

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import random
 from collections.abc import Callable
 from dataclasses import replace
@@ -50,6 +51,7 @@ def test_answers_given_with_95_percent_are_right_that_often(rate: float) -> None
     assert sum(named(searched(one.history, one.mesh)[1]) == ("found", [one.culprit]) for one in worlds) >= 95
 
 
+@pytest.mark.slow
 def test_times_and_moments_save_runs() -> None:
     """A rare failure takes far fewer runs where passes are slower, too, or where it comes at a certain moment."""
 
@@ -96,6 +98,14 @@ def test_a_run_without_a_verdict_is_no_pass() -> None:
     search, state = searched(line_of(20), lambda commit, aim: None if commit == 9 else mesh(commit, aim))
     assert named(state) == ("one-of", [9, 10])
     assert "runs come to no verdict: c9" in told(search, state)
+
+
+@pytest.mark.parametrize("first", range(1, 8))
+def test_a_busy_spell_costs_no_commit_its_place(first: int) -> None:
+    """A dozen runs in a row without a verdict are the machine's doing, whenever they come."""
+    mesh, number = broken_from(9), itertools.count()
+    search, state = searched(line_of(20), lambda commit, aim: None if first <= next(number) < first + 12 else mesh(commit, aim))
+    assert (named(state), search.undecidable) == (("found", [9]), 0)
 
 
 @pytest.mark.parametrize(("culprit", "remark"), [(5, "came in with the merge c7"), (7, "It is a merge, and neither side")])

@@ -65,7 +65,7 @@ class _Asked:
 @FILE
 @ENVIRONMENT_FILE
 @SOURCE
-@click.option("--runs", type=click.IntRange(min=0), default=300, show_default=True, help="Make at most so many more runs.")
+@click.option("--runs", type=click.IntRange(min=0), default=1000, show_default=True, help="Make at most so many more runs.")
 @click.option("--for", "lasting", metavar="DURATION", help="Begin nothing after so long.")
 @click.option("--certainty", metavar="SHARE", default="95%", show_default=True, help="How sure the answer must be.")
 @click.option("--objective", metavar="NAME", help="Whose failures count.  [default: the one that failed]")

@@ -6,22 +6,29 @@ import shlex
 from collections.abc import Sequence
 from dataclasses import dataclass
 from statistics import fmean
+from typing import Final
 
 from meshkit_chaos.cli.app import say
-from meshkit_chaos.cli.commit_runs import RECORDS, CommitRunner, trial_in_words
+from meshkit_chaos.cli.commit_runs import CommitRunner, trial_in_words
 from meshkit_chaos.cli.run_targets import environment_class
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.culprit.builds import CommitBuild
 from meshkit_chaos.culprit.commits import GOOD, CommitRange, positions
+from meshkit_chaos.culprit.comparing import MOST_PAIRS
 from meshkit_chaos.culprit.explaining import answer, percent, remarks, tried_commits
 from meshkit_chaos.culprit.results import BisectResult
-from meshkit_chaos.culprit.search import UNDECIDED_RUNS, CulpritSearch, SearchSettings, SearchState
+from meshkit_chaos.culprit.search import CulpritSearch, SearchSettings, SearchState
 from meshkit_chaos.culprit.trial_log import TrialLog
 from meshkit_chaos.culprit.trials import CommitTrial, held_to
-from meshkit_chaos.errors import CannotRun, HistoryProblem
+from meshkit_chaos.environments.secrets import Secrets
+from meshkit_chaos.errors import HistoryProblem
 from meshkit_chaos.judge.phrases import counted
 from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.slo import Duration
+
+_FRUITLESS_RUNS: Final = 20
+_FAILURES_TO_SHOW: Final = 12
+"""A comparison is given as many runs as bring about so many failures."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -39,35 +46,31 @@ class Bisection:
     def go_on(self, *, runs: int, lasting: Duration | None) -> str:
         """Search until it is over, or for this budget; why it ended early, if it did."""
         clock = SystemClock()
-        began, made, undecided = clock.monotonic_ns(), 0, 0
+        began = clock.monotonic_ns()
+        made: list[CommitTrial] = []
         self._exchange()
         for end in (self.history.bad, GOOD):
             self.runner.builds.needed(self.history.commits[end])
-        search = self._search()
-        state = search.state()
-        while (wanted := state.next_run) is not None:
-            if made >= runs:
+        while True:
+            search = self._search()
+            state = search.state()
+            if state.next_run is None:
+                return "It does not fail on this machine." if state.outcome == "unfinished" else ""
+            if len(made) >= runs:
                 return f"The budget of {counted(runs, 'run')} is used up."
             if lasting is not None and clock.monotonic_ns() - began >= lasting.ns:
                 return f"The budget of {lasting} is used up."
-            commit = self.history.commits[wanted.commit]
+            if len(made) >= _FRUITLESS_RUNS and not any(map(search.decides, made[-_FRUITLESS_RUNS:])):
+                return f"{_FRUITLESS_RUNS} runs in a row had no verdict, the last because {made[-1].problem}."
+            position, aim, purpose = state.next_run
+            commit = self.history.commits[position]
             if problem := self.runner.builds.of(commit).problem:
                 say(f"  it does not build: {problem}")
-            else:
-                made += 1
-                trial = self.runner.run(self.scenario, commit, aim=wanted.aim, purpose=wanted.purpose)
-                self._keep(trial)
-                outcome = trial_in_words(self._judged(trial), search.objective)
-                say(f"run {len(self.log.trials)}, {_doing(state, trial)}: {commit.short} {outcome}")
-                # Any other commit is left out if its runs decide nothing. Without these two there is no search.
-                stuck = wanted.commit in (GOOD, self.history.bad) and not self._search().decides(self._judged(trial))
-                undecided = undecided + 1 if stuck else 0
-                if undecided >= 2 * UNDECIDED_RUNS:
-                    hint = f"look at the last one: meshkit-chaos report {self.runner.options.out / RECORDS / trial.id}"
-                    raise CannotRun(f"{undecided} runs of {commit.short} in a row had no verdict: {trial.problem}", hint=hint)
-            search = self._search()
-            state = search.state()
-        return "It does not fail on this machine." if state.outcome == "unfinished" else ""
+                continue
+            made.append(trial := self.runner.run(self.scenario, commit, aim=aim, purpose=purpose))
+            self._keep(trial)
+            outcome = trial_in_words(self._judged(trial), search.objective)
+            say(f"run {len(self.log.trials)}, {_doing(state, trial)}: {commit.short} {outcome}")
 
     def result(self, *, branch: str, notes: Sequence[str], documents_changed: bool) -> BisectResult:
         """What is known by now."""
@@ -134,7 +137,11 @@ class Bisection:
         words = ["meshkit-chaos", "compare", commits[before[0]].short, commits[after].short, self.scenario.id]
         words += ["--seed", str(state.aim.seed), "--moment", str(Duration(state.aim.moment))]
         words += ["--documents-of", commits[-1].short] if documents_changed else []
-        return shlex.join([*words, *self.runner.options.words()])
+        there = [one.results[search.objective].failed for one in search.decided if one.commit == commits[after].id]
+        if any(there) and not all(there):
+            words += ["--runs", str(min(MOST_PAIRS, _FAILURES_TO_SHOW * len(there) // sum(there)))]
+        hide = Secrets.of(self.runner.environment).redactor.text
+        return shlex.join(map(hide, [*words, *self.runner.options.words()]))
 
 
 def _doing(state: SearchState, trial: CommitTrial) -> str:

@@ -18,7 +18,7 @@ from msgspec import structs
 from meshkit_chaos.campaign.campaign import Campaign, run_campaign
 from meshkit_chaos.campaign.log import InvocationEnded, read_log
 from meshkit_chaos.cli.app import conceal, runs_in, say
-from meshkit_chaos.cli.reading import load_both, named_environment, read_document
+from meshkit_chaos.cli.reading import SCENARIOS, load_both, named_environment, read_document
 from meshkit_chaos.cli.recover import runs_to_recover
 from meshkit_chaos.cli.run_targets import DeployedPlace, Talk, environment_class
 from meshkit_chaos.clock import SystemClock, ulid
@@ -70,7 +70,7 @@ class CommitOptions:
     def words(self) -> list[str]:
         """For a command that is printed."""
         paths = {"--file": self.file, "--env": self.environment, "--source": self.source}
-        named = [word for option, path in paths.items() if path is not None for word in (option, str(path))]
+        named = [word for option, path in paths.items() if path not in (None, Path(SCENARIOS)) for word in (option, str(path))]
         variables = [f"--var={key}={value}" for key, value in self.given.items()]
         return [*named, *variables, *(["--allow-commands"] if self.allow else [])]
 
@@ -156,7 +156,7 @@ def trial_in_words(trial: CommitTrial, objective: str = "") -> str:
     if not results:
         return f"no verdict: {trial.problem}"
     result = max(results, key=lambda one: one.failed)
-    return ("fail" if result.failed else "pass") + ("" if result.lo is None else f", {say_time(result.lo, result.hi)}")
+    return result.verdict + ("" if result.lo is None else f", {say_time(result.lo, result.hi)}")
 
 
 def _stop_if_cut_short(out: Path, verdict: Verdict, *, signalled: bool) -> None:

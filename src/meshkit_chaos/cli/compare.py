@@ -20,7 +20,7 @@ from meshkit_chaos.cli.run import chosen_seed
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.culprit.changed_modules import concerned, read_table
 from meshkit_chaos.culprit.commits import Commit
-from meshkit_chaos.culprit.comparing import TrialPair, differences, usual_pairs
+from meshkit_chaos.culprit.comparing import MOST_PAIRS, TrialPair, differences, usual_pairs
 from meshkit_chaos.culprit.comparison_text import compare_markdown, compare_text, overall
 from meshkit_chaos.culprit.results import CompareResult
 from meshkit_chaos.culprit.trials import StrikeAim
@@ -64,7 +64,9 @@ class _Turns:
 @SOURCE
 @TAGS
 @click.option("--changed", is_flag=True, help=f"Only scenarios whose modules the change touches, by {MODULES}.")
-@click.option("--runs", type=click.IntRange(1, 200), help="Runs of each build.  [default: 12; a few more for many objectives]")
+@click.option(
+    "--runs", type=click.IntRange(1, MOST_PAIRS), help="Runs of each build.  [default: 12; a few more for many objectives]"
+)
 @click.option("--for", "lasting", metavar="DURATION", help="Begin no pair of runs after so long.")
 @SEED
 @click.option("--spread", metavar="DURATION", help="Strike within this window, where a scenario has no `spread`.")

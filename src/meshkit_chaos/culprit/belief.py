@@ -26,7 +26,7 @@ from meshkit_chaos.culprit.likelihood import (
 )
 from meshkit_chaos.culprit.trials import StrikeAim
 
-_NO_COMMIT: Final = 0.1
+_NO_COMMIT: Final = 0.25
 """Before any run: the chance that a failure is no commit's doing."""
 _NO_SECOND_STEP: Final = 0.9
 _UNRELATED_SLOWDOWN: Final = 0.2

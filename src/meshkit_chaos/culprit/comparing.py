@@ -20,6 +20,7 @@ from meshkit_chaos.judge.phrases import at_least, at_most, counted
 
 FALSE_CLAIMS: Final = 0.05
 """Of comparisons of equal builds, at most this share claims any difference."""
+MOST_PAIRS: Final = 200
 _USUAL_PAIRS: Final = 12
 _CLAIMS: Final = 4
 """What can be claimed of an objective: slower, faster, fails more, fails less."""

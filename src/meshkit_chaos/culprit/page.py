@@ -21,7 +21,9 @@ from meshkit_chaos.report import svg
 from meshkit_chaos.report.axis import TimeAxis
 from meshkit_chaos.report.escape import visible
 
-_ROW: Final = 48
+_LOWEST_ROW: Final = 48
+_HIGHEST_ROW: Final = 200
+_PER_RUN: Final = 7
 _STYLES: Final = ("report/templates/shared.css", "culprit/templates/bisect.css")
 
 
@@ -54,18 +56,18 @@ def _scale(axis: TimeAxis, limit: int) -> Markup:
 
 
 def _row(tried: TriedCommit, axis: TimeAxis, limit: int) -> Markup:
-    grid = [svg.vertical(axis.at(at), top=0, bottom=_ROW, class_="grid") for at, _ in axis.ticks(6)]
+    height = min(max(_LOWEST_ROW, _PER_RUN * len(tried.runs)), _HIGHEST_ROW)
+    grid = [svg.vertical(axis.at(at), top=0, bottom=height, class_="grid") for at, _ in axis.ticks(6)]
     marks = [
-        _mark(run, run.lo, axis, y=_ROW * (0.15 + 0.7 * (number + 0.5) / len(tried.runs)))
+        _mark(run, run.lo, axis, y=height * (0.1 + 0.8 * (number + 0.5) / len(tried.runs)))
         for number, run in enumerate(tried.runs)
         if run.lo is not None
     ]
-    at_limit = svg.vertical(axis.at(limit), top=0, bottom=_ROW, class_="limit")
-    return svg.drawing(*grid, at_limit, *marks, height=_ROW, label=runs_in_words(tried.runs), class_="times")
+    at_limit = svg.vertical(axis.at(limit), top=0, bottom=height, class_="limit")
+    return svg.drawing(*grid, at_limit, *marks, height=height, label=runs_in_words(tried.runs), class_="times")
 
 
 def _mark(run: ObjectiveResult, lo: int, axis: TimeAxis, *, y: float) -> Markup:
-    verdict = "fail" if run.failed else "pass"
     end, kind = (100.0, "endless") if run.hi is None else (axis.at(run.hi), "run")
-    tip = svg.element("title", f"{verdict}: {say_time(lo, run.hi)}")
-    return svg.group(tip, svg.horizontal(axis.at(lo), end, y=y, class_=f"{kind} {verdict}"))
+    tip = svg.element("title", f"{run.verdict}: {say_time(lo, run.hi)}")
+    return svg.group(tip, svg.horizontal(axis.at(lo), end, y=y, class_=f"{kind} {run.verdict}"))

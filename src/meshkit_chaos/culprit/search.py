@@ -8,7 +8,8 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+from itertools import pairwise
 from typing import Final, Literal, NamedTuple
 
 from meshkit_chaos.culprit.belief import Belief, CommitRuns, Observed, SeriesKey, who_broke_it, who_made_it_worse
@@ -22,8 +23,8 @@ SearchOutcome = Literal["found", "one-of", "good-fails-too", "same-build", "not-
 
 PATIENCE: Final = 30
 """Passes of the bad build after which it is given up. A failure in one run of five hides that long once in 800 searches."""
-UNDECIDED_RUNS: Final = 4
-"""A commit is left out after so many runs without a verdict, and as many more for each run that had one."""
+_UNDECIDED_RUNS: Final = 4
+"""A commit is left out after so many runs without a verdict."""
 _CAUTION: Final = 3
 """The model's odds are divided by this before they are stated: it is right on average, and rare failures are its worst case."""
 _CONFIRMING_RUNS: Final = 2
@@ -108,6 +109,13 @@ class CulpritSearch:
         return self.objective in trial.results if self.objective else bool(trial.results) and not trial.problem
 
     def state(self) -> SearchState:
+        state = self._state()
+        if state.next_run is None or not self.trials or not self._doubtful(self.trials[-1]):
+            return state
+        # Is it the commit or the machine that gives no verdict? A run of the bad build tells.
+        return replace(state, next_run=state.next_run._replace(commit=self.history.bad))
+
+    def _state(self) -> SearchState:
         if self._same_bytes(GOOD, self.history.bad):
             return SearchState(outcome="same-build")
         observed = self._observed(self._usable)
@@ -133,10 +141,15 @@ class CulpritSearch:
         return before, next(positions(self.history.descendants[suspects.bit_length() - 1] & self._usable))
 
     def _undecidable(self) -> Iterator[int]:
-        for name, runs in Counter(trial.commit for trial in self.trials if not self.decides(trial)).items():
-            commit = self.history.position[name]
-            if commit not in (GOOD, self.history.bad) and runs >= UNDECIDED_RUNS * (1 + self._runs[commit]):
-                yield commit
+        """Commits that never had a verdict, though the runs right before theirs had: so it was not a busy machine."""
+        alone = Counter(
+            trial.commit for earlier, trial in pairwise(self.trials) if self.decides(earlier) and self._doubtful(trial)
+        )
+        return (self.history.position[name] for name, runs in alone.items() if runs >= _UNDECIDED_RUNS)
+
+    def _doubtful(self, trial: CommitTrial) -> bool:
+        commit = self.history.position[trial.commit]
+        return not self._runs[commit] and commit not in (GOOD, self.history.bad)
 
     def _taken_back(self) -> Iterator[tuple[int, int]]:
         """Commits with which it failed and that were reverted. Failures up to the revert say nothing of the bad build."""

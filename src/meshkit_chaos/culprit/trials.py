@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
-from typing import Literal
+from typing import Final, Literal
 
 from msgspec import Struct, structs
 
 from meshkit_chaos.judge.repeats import objective_verdicts
-from meshkit_chaos.judge.verdict import Verdict
+from meshkit_chaos.judge.verdict import Measurement, Verdict, VerdictName
 
 TrialPurpose = Literal["reproduce", "search", "confirm", "second step", "compare"]
+_NARROW: Final = 1 / 3
+"""An interval that is wider than this share of the limit has gaps in its samples, and may hide a failure."""
 
 
 class StrikeAim(Struct, frozen=True, kw_only=True):
@@ -20,12 +22,18 @@ class StrikeAim(Struct, frozen=True, kw_only=True):
 
 
 class ObjectiveResult(Struct, frozen=True, kw_only=True):
-    """An objective that was met or missed, with its time in ns. ``hi`` None: more than ``lo``; both None: not timed."""
+    """Whether an objective was missed, and its time in ns. ``hi`` None: more than ``lo``; both None: not timed."""
 
     failed: bool
     lo: int | None = None
     hi: int | None = None
     limit: int | None = None
+
+    @property
+    def verdict(self) -> VerdictName:
+        if self.failed:
+            return "fail"
+        return "inconclusive" if self.hi and self.limit and self.hi > self.limit else "pass"
 
 
 class CommitTrial(Struct, frozen=True, kw_only=True):
@@ -42,15 +50,23 @@ class CommitTrial(Struct, frozen=True, kw_only=True):
 
 
 def results_of(verdict: Verdict) -> dict[str, ObjectiveResult]:
-    """A run that is invalid or inconclusive is evidence neither for a commit nor against it."""
-    times = {finding.id: finding.measured for finding in verdict.findings if finding.about == "objective"}
+    """A run without a verdict is evidence neither for a commit nor against it, unless its time was just too close to call."""
+    judged = [finding for finding in verdict.findings if not finding.informational]
+    sound = all(finding.verdict == "pass" for finding in judged if finding.about != "objective")
+    times = {finding.id: finding.measured for finding in judged if finding.about == "objective"}
     return {
-        name: ObjectiveResult(failed=said == "fail")
-        if (time := times[name]) is None
-        else ObjectiveResult(failed=said == "fail", lo=time.lo, hi=time.hi, limit=time.limit)
+        name: _result(times[name], failed=said == "fail")
         for name, said in objective_verdicts(verdict).items()
-        if said in ("pass", "fail")
+        if said in ("pass", "fail") or (sound and said == "inconclusive" and _at_the_limit(times[name]))
     }
+
+
+def _at_the_limit(time: Measurement | None) -> bool:
+    return time is not None and time.hi is not None and time.lo <= time.limit < time.hi <= time.lo + time.limit * _NARROW
+
+
+def _result(time: Measurement | None, *, failed: bool) -> ObjectiveResult:
+    return ObjectiveResult(failed=failed, lo=time.lo, hi=time.hi, limit=time.limit) if time else ObjectiveResult(failed=failed)
 
 
 def problem_of(verdict: Verdict) -> str:

@@ -6,9 +6,9 @@ scenarios:
   - id: leader-killed
     title: When the leader crashes, another one leads
     modules: [leadership]
-    steady_state: {for: 300ms, within: 10s, indicators: [one-leader]}
+    steady_state: {for: 600ms, within: 10s, indicators: [one-leader]}
     spread: 100ms
     steps:
       - {fault: kill, target: {role: leader}, hold: 1500ms}
     objectives:
-      - {converge: one-leader, within: 900ms, settle: 200ms}
+      - {converge: one-leader, within: 900ms, settle: 400ms, disturbance: optional}

@@ -16,5 +16,6 @@ roles:
     http: {url: "http://${member.host}:${member.port.metrics}/", path: leads, equals: 1}
 metrics:
   url: http://${member.host}:${member.port.metrics}/metrics
-  every: 100ms
+  every: 200ms
+  timeout: 200ms
   names: [mesh_leads]

@@ -1,0 +1,118 @@
+"""How often `bisect` names the right commit and what that costs, beside `git bisect run` and git-bayesect; and `compare`.
+
+Gives the figures of ``docs/culprit.md``. All are given the same seeded histories. It needs the
+package git-bayesect, and takes about ten minutes.
+"""
+
+from __future__ import annotations
+
+import random
+import sys
+from collections.abc import Callable, Iterator
+from functools import partial
+from pathlib import Path
+from statistics import fmean
+from typing import Final, NamedTuple
+
+from git_bayesect import Bisector
+
+from meshkit_chaos.culprit.trials import StrikeAim
+
+ROOT = Path(__file__).resolve().parents[1]
+sys.path.append(str(ROOT / "tests" / "culprit"))
+import made_up_histories as made_up  # noqa: E402  # the histories of the tests
+
+HISTORIES: Final = 200
+WITHOUT_CULPRIT: Final = 50
+COMPARISONS: Final = 1000
+MOST_RUNS: Final = 1000
+RATES: Final = (1, 0.5, 0.2)
+
+
+class Answer(NamedTuple):
+    """``commit``: the one that is named; 0 for "no commit did it", None for no answer."""
+
+    commit: int | None
+    runs: int
+    builds: int
+    certainty: float = 0
+
+
+def ours(world: made_up.Planted, chance: random.Random) -> Answer:
+    del chance
+    search, state = made_up.searched(world.history, world.mesh, runs=MOST_RUNS)
+    if state.outcome not in ("found", "good-fails-too"):
+        return Answer(None, len(search.trials), len(search.builds))
+    commits, certainty = state.suspects
+    return Answer(max(0, commits.bit_length() - 1), len(search.trials), len(search.builds), certainty)
+
+
+def fails(world: made_up.Planted, commit: int, chance: random.Random) -> bool:
+    """One `meshkit-chaos run`, at whatever moment it draws."""
+    return world.mesh(commit, StrikeAim(seed=0, moment=chance.randrange(made_up.WINDOW))).failed
+
+
+def halving(world: made_up.Planted, chance: random.Random, *, repeats: int) -> Answer:
+    """As `git bisect run` does on a line of commits, with a script that stops at the first failure."""
+    good, bad, runs, builds = 0, world.history.bad, 0, 0
+    while bad - good > 1:
+        middle = (good + bad) // 2
+        failed_at = next((number for number in range(1, repeats + 1) if fails(world, middle, chance)), None)
+        good, bad = (good, middle) if failed_at else (middle, bad)
+        runs, builds = runs + (failed_at or repeats), builds + 1
+    return Answer(bad, runs, builds)
+
+
+def bayesect(world: made_up.Planted, chance: random.Random) -> Answer:
+    """With its defaults. It counts from the newest commit."""
+    newest, tried = world.history.bad, []
+    search = Bisector([1] * (newest + 1))
+    while search.distribution.max() < 0.95 and len(tried) < MOST_RUNS:
+        tried.append(search.select())
+        search.record(tried[-1], fails(world, newest - tried[-1], chance))
+    return Answer(newest - int(search.distribution.argmax()), len(tried), len(set(tried)))
+
+
+METHODS: Final = {
+    "`bisect`": ours,
+    "git-bayesect": bayesect,
+    **{f"`git bisect` ×{repeats}": partial(halving, repeats=repeats) for repeats in (1, 3, 5)},
+}
+
+
+def answers(method: Callable[..., Answer], kind: str, rate: float, count: int) -> Iterator[tuple[bool, Answer]]:
+    for seed in range(count):
+        world = made_up.planted(kind, rate=rate, seed=1000 + seed)  # the tests have the first seeds
+        answer = method(world, random.Random(seed))
+        yield answer.commit == world.culprit, answer
+
+
+def cell(found: list[tuple[bool, Answer]]) -> str:
+    runs, builds = fmean(one.runs for _, one in found), fmean(one.builds for _, one in found)
+    hours = (runs * made_up.RUN_MINUTES + builds * made_up.BUILD_MINUTES) / 60
+    return f"{100 * fmean(right for right, _ in found):.3g} %, {runs:.0f}, {hours:.1f} h"
+
+
+def lines() -> Iterator[str]:
+    yield f"Right answers, mean runs and mean hours; {HISTORIES} histories a row, {WITHOUT_CULPRIT} for *machine*:\n"
+    yield f"| history | fails in | {' | '.join(METHODS)} |"
+    yield "|---" * (len(METHODS) + 2) + "|"
+    given = []
+    for kind in (*made_up.KINDS, "machine"):
+        for rate in RATES:
+            count = WITHOUT_CULPRIT if kind == "machine" else HISTORIES
+            found = [list(answers(method, kind, rate, count)) for method in METHODS.values()]
+            given += [(right, one.certainty) for right, one in found[0] if one.commit is not None]
+            yield f"| {kind} | {100 * rate:g} % | {' | '.join(map(cell, found))} |"
+    right, stated = (100 * fmean(column) for column in zip(*given, strict=True))
+    yield f"\n`bisect` gave {len(given):,} answers with a certainty of {stated:.1f} % on average; {right:.1f} % were right.\n"
+    yield f"| `compare`, {COMPARISONS:,} times | equal builds called different | a doubled time found |\n|---|---|---|"
+    for name, scenarios in (("one scenario", 1), ("five scenarios", 5)):
+        both = [[made_up.compared(factor=by, seed=seed, scenarios=scenarios) for seed in range(COMPARISONS)] for by in (1, 2)]
+        claimed = sum(any(one.kind != "same" for one in found) for found in both[0])
+        yield f"| {name} | {claimed} | {sum(found[0].kind == 'slower' for found in both[1])} |"
+
+
+if __name__ == "__main__":
+    for line in lines():
+        print(line, flush=True)

@@ -1,0 +1,129 @@
+"""The jobs that ``pipelines init --bisect --compare`` writes: what they may do, and their scripts on a real mesh."""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+import sys
+from pathlib import Path
+from typing import Any
+
+import pytest
+import yaml
+from fake_github import FakeGitHub
+from fake_pull_requests import TOKEN, FakePullRequests
+from github_steps import start
+from made_up_repository import MadeUpRepository, silence
+from served import served
+from test_published_checkers import checked
+
+from meshkit_chaos.cli.app import run
+
+ROUTES = """version: 1
+project: Tiny
+channels: [{id: issues, github: {token: {env: GITHUB_TOKEN}}}]
+routes: [{id: all, to: [issues]}]
+"""
+GITHUB, AZURE = Path(".github/workflows"), Path("azure-pipelines")
+INIT = "--env mesh.yaml --native --routes chaos-notify.yaml --bisect 1h --compare mesh.yaml --install true --runs-on lab"
+
+
+@pytest.fixture
+def written(repository: MadeUpRepository) -> MadeUpRepository:
+    Path("chaos-notify.yaml").write_text(ROUTES)
+    for platform in ("github", "azure"):
+        assert run(["pipelines", "init", platform, *INIT.split()]) == 0
+    return repository
+
+
+def jobs_of(file: Path) -> dict[str, Any]:
+    jobs = yaml.safe_load(file.read_text())["jobs"]
+    return jobs if isinstance(jobs, dict) else {job.get("job"): job for job in jobs}
+
+
+def step(file: Path, name: str, variables: dict[str, str], *, code: int = 0) -> str:
+    """Run the script of a step here; what it said."""
+    steps = (one for job in jobs_of(file).values() for one in job.get("steps", ()))
+    found = next(one for one in steps if name in (one.get("name"), one.get("displayName")))
+    given = {**os.environ, "PATH": f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}", **variables}
+    said = Path("said.txt").absolute()
+    said.unlink(missing_ok=True)
+    process = start(
+        {"shell": "bash", "run": found.get("run") or found["bash"]}, folder=Path.cwd(), variables=given, output=said
+    )
+    assert process.wait() == code, said.read_text()
+    return said.read_text()
+
+
+def test_whoever_builds_can_write_nothing(written: MadeUpRepository) -> None:
+    """And whoever comments runs nothing of a pull request. Runners of one's own take no fork."""
+    compare, bisect = jobs_of(GITHUB / "chaos-compare.yml")["compare"], jobs_of(GITHUB / "chaos-nightly.yml")["bisect"]
+    assert compare["permissions"] == bisect["permissions"] == {"contents": "read"}
+    assert not any(word in json.dumps([compare, jobs_of(AZURE / "chaos-compare.yml")]).lower() for word in ("secret", "token"))
+    assert "full_name == github.repository && fromJSON('[\"lab\"]') || 'ubuntu-24.04'" in compare["runs-on"]
+    assert jobs_of(GITHUB / "chaos-compare-comment.yml")["comment"]["steps"][0]["with"]["ref"] == "main"
+    assert run(["pipelines", "check"]) == 0
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("checker", ["actionlint", "zizmor", "GitHub schema", "Azure schema"])
+def test_the_checkers_of_the_platforms_accept_them(written: MadeUpRepository, checker: str, tmp_path: Path) -> None:
+    """With a label that actionlint knows."""
+    files = {
+        str(path): path.read_text().replace("runs-on: lab", "runs-on: self-hosted")
+        for folder in (GITHUB, AZURE)
+        for path in folder.iterdir()
+    }
+    done = checked(checker, files, tmp_path)
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
+def night(repository: MadeUpRepository, variables: dict[str, str], *, code: int) -> None:
+    """Build, run and tell, again if the machine was too busy for a verdict."""
+    repository.tool("native", "build", "--env", "mesh.yaml")
+    for _ in range(20):
+        shutil.rmtree("night", ignore_errors=True)
+        if run(["run", "--out", "night", "--subject", f"commit={repository.head}", "--subject", "branch=main"]) == code:
+            break
+    repository.tool("notify", "send", "night", **variables)
+
+
+@pytest.mark.slow
+def test_a_red_night_ends_as_one_comment_on_its_ticket(written: MadeUpRepository) -> None:
+    """Range and moment come from history. The scripts of Azure then find the same search, and say nothing twice."""
+    github = FakeGitHub(token=TOKEN)
+    with served(github) as url:
+        variables = {"GITHUB_API_URL": url, "GITHUB_REPOSITORY": "acme/mesh", "GITHUB_TOKEN": TOKEN, "LINK": f"{url}/runs/1"}
+        variables |= {"ENVIRONMENT": "mesh.yaml", "GITHUB_REF_NAME": "main", "BUILD_SOURCEBRANCH": "refs/heads/main"}
+        night(written, variables, code=0)
+        assert "nothing to search" in step(AZURE / "chaos-nightly.yml", "Search the commits", variables)
+        written.harmless(1)
+        culprit = written.commit("Wait longer", silence(1400))
+        night(written, variables, code=1)
+        for folder, did in ((GITHUB, "commented"), (AZURE, "said already")):
+            assert f"It came with {culprit[:10]}" in step(folder / "chaos-nightly.yml", "Search the commits", variables)
+            shutil.copytree("chaos-bisect", "searched/chaos-bisect-1-1", dirs_exist_ok=True)
+            assert did in step(folder / "chaos-nightly.yml", "Comment on the ticket", {**variables, "SEARCHED": "searched"})
+        github.close_by_hand(1)
+        assert "has no open ticket" in written.tool("comment", "chaos-bisect/bisect.json", **variables)[1]
+    (comment,) = github.issues[1].comments
+    seed = json.loads(Path("night/verdict.json").read_text())["runs"][0]["seed"]
+    for part in (culprit[:10], "李明", " certain", f"leader-killed --seed {seed} "):
+        assert part in comment.body
+        assert part in Path("chaos-bisect/bisect.html").read_text()
+    assert not github.wrong
+
+
+@pytest.mark.slow
+def test_a_pull_request_that_breaks_a_promise_is_red_and_is_told_so(written: MadeUpRepository) -> None:
+    """From two real builds to the summary of the check and the comment."""
+    github = FakePullRequests({7: written.commit("Wait longer", silence(1400))})
+    step(GITHUB / "chaos-compare.yml", "Compare with the base", {}, code=1)
+    step(GITHUB / "chaos-compare.yml", "Show the result", {"GITHUB_STEP_SUMMARY": "summary.md"})
+    Path("chaos-compare").rename("compared")
+    with served(github) as url:
+        variables = {"GITHUB_API_URL": url, "GITHUB_REPOSITORY": "acme/mesh", "GITHUB_TOKEN": TOKEN, "RUNNER_TEMP": "."}
+        step(GITHUB / "chaos-compare-comment.yml", "Renew the comment", {**variables, "HEAD_COMMIT": written.head})
+    assert "| ✗ | leader-killed, converge-one-leader | " in Path("summary.md").read_text()
+    assert github.comments[0]["body"].endswith(Path("summary.md").read_text())
