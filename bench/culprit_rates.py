@@ -1,14 +1,14 @@
 """How often `bisect` names the right commit and what that costs, beside `git bisect run` and git-bayesect; and `compare`.
 
 Gives the figures of ``docs/culprit.md``. All are given the same seeded histories. It needs the
-package git-bayesect, and takes about ten minutes.
+package git-bayesect, and takes about ten minutes; arguments choose kinds of history.
 """
 
 from __future__ import annotations
 
 import random
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from pathlib import Path
 from statistics import fmean
@@ -22,8 +22,7 @@ ROOT = Path(__file__).resolve().parents[1]
 sys.path.append(str(ROOT / "tests" / "culprit"))
 import made_up_histories as made_up  # noqa: E402  # the histories of the tests
 
-HISTORIES: Final = 200
-WITHOUT_CULPRIT: Final = 50
+HISTORIES: Final = {"hangs": 200, "slower": 200, "moment": 200, "noisy": 50, "machine": 50}
 COMPARISONS: Final = 1000
 MOST_RUNS: Final = 1000
 RATES: Final = (1, 0.5, 0.2)
@@ -35,7 +34,6 @@ class Answer(NamedTuple):
     commit: int | None
     runs: int
     builds: int
-    certainty: float = 0
 
 
 def ours(world: made_up.Planted, chance: random.Random) -> Answer:
@@ -43,8 +41,7 @@ def ours(world: made_up.Planted, chance: random.Random) -> Answer:
     search, state = made_up.searched(world.history, world.mesh, runs=MOST_RUNS)
     if state.outcome not in ("found", "good-fails-too"):
         return Answer(None, len(search.trials), len(search.builds))
-    commits, certainty = state.suspects
-    return Answer(max(0, commits.bit_length() - 1), len(search.trials), len(search.builds), certainty)
+    return Answer(max(0, state.suspects.commits.bit_length() - 1), len(search.trials), len(search.builds))
 
 
 def fails(world: made_up.Planted, commit: int, chance: random.Random) -> bool:
@@ -93,20 +90,14 @@ def cell(found: list[tuple[bool, Answer]]) -> str:
     return f"{100 * fmean(right for right, _ in found):.3g} %, {runs:.0f}, {hours:.1f} h"
 
 
-def lines() -> Iterator[str]:
-    yield f"Right answers, mean runs and mean hours; {HISTORIES} histories a row, {WITHOUT_CULPRIT} for *machine*:\n"
+def lines(kinds: Iterable[str]) -> Iterator[str]:
     yield f"| history | fails in | {' | '.join(METHODS)} |"
     yield "|---" * (len(METHODS) + 2) + "|"
-    given = []
-    for kind in (*made_up.KINDS, "machine"):
+    for kind in kinds:
         for rate in RATES:
-            count = WITHOUT_CULPRIT if kind == "machine" else HISTORIES
-            found = [list(answers(method, kind, rate, count)) for method in METHODS.values()]
-            given += [(right, one.certainty) for right, one in found[0] if one.commit is not None]
+            found = [list(answers(method, kind, rate, HISTORIES[kind])) for method in METHODS.values()]
             yield f"| {kind} | {100 * rate:g} % | {' | '.join(map(cell, found))} |"
-    right, stated = (100 * fmean(column) for column in zip(*given, strict=True))
-    yield f"\n`bisect` gave {len(given):,} answers with a certainty of {stated:.1f} % on average; {right:.1f} % were right.\n"
-    yield f"| `compare`, {COMPARISONS:,} times | equal builds called different | a doubled time found |\n|---|---|---|"
+    yield f"\n| `compare`, {COMPARISONS:,} times | equal builds called different | a doubled time found |\n|---|---|---|"
     for name, scenarios in (("one scenario", 1), ("five scenarios", 5)):
         both = [[made_up.compared(factor=by, seed=seed, scenarios=scenarios) for seed in range(COMPARISONS)] for by in (1, 2)]
         claimed = sum(any(one.kind != "same" for one in found) for found in both[0])
@@ -114,5 +105,5 @@ def lines() -> Iterator[str]:
 
 
 if __name__ == "__main__":
-    for line in lines():
+    for line in lines(sys.argv[1:] or HISTORIES):
         print(line, flush=True)

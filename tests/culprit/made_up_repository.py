@@ -75,6 +75,7 @@ class MadeUpRepository:
             stdout=subprocess.PIPE,
             stderr=subprocess.PIPE,
             text=True,
+            start_new_session=True,
         )
 
     def tool(self, *words: str, code: int = 0, **variables: str) -> tuple[str, str]:

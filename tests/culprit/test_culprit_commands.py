@@ -162,3 +162,11 @@ def test_the_manual_has_commands_and_a_table_that_are_taken() -> None:
         cli.get_command(click.Context(cli), name).make_context(name, shlex.split(rest, comments=True))
     table = page.partition("```yaml\n")[2].partition("```")[0]
     assert read_table(table.encode(), path="", modules={"gossip", "leadership"})["docs/"] == []
+
+
+@pytest.mark.slow
+def test_a_commit_whose_mesh_does_not_start_ends_no_search(repository: MadeUpRepository) -> None:
+    """Its run has no verdict, and says why."""
+    repository.edit("One more argument", "mesh.c", "count != 4", "count != 5")
+    result = repository.result("bisect", "--good", "good", "--runs", "1", code=2)
+    assert "could not be deployed" in result["tried"][-1]["problem"]

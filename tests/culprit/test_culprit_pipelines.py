@@ -84,8 +84,12 @@ def night(repository: MadeUpRepository, variables: dict[str, str], *, code: int)
     repository.tool("native", "build", "--env", "mesh.yaml")
     for _ in range(20):
         shutil.rmtree("night", ignore_errors=True)
-        if run(["run", "--out", "night", "--subject", f"commit={repository.head}", "--subject", "branch=main"]) == code:
+        with repository.start("run", "--out=night", f"--subject=commit={repository.head}", "--subject=branch=main") as process:
+            process.communicate()
+        if process.returncode == code:
             break
+    else:
+        pytest.fail("twenty runs had no verdict")
     repository.tool("notify", "send", "night", **variables)
 
 

@@ -160,7 +160,7 @@ def trial_in_words(trial: CommitTrial, objective: str = "") -> str:
 
 
 def _stop_if_cut_short(out: Path, verdict: Verdict, *, signalled: bool) -> None:
-    if verdict.verdict == "not-run":
+    if verdict.outcome == "not-run":  # refused before it began; a mesh that does not come up may be one commit's doing
         raise CannotRun(f"{verdict.scenario}: {verdict.findings[0].sentence}", hint="`meshkit-chaos plan` tells every reason")
     last = read_log(out)[-1]
     reason = last.reason if isinstance(last, InvocationEnded) else ""
