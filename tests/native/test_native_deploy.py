@@ -8,6 +8,7 @@ import shutil
 from pathlib import Path
 
 import pytest
+from msgspec import structs
 
 from meshkit_chaos.cli.built import as_built
 from meshkit_chaos.clock import SystemClock, ulid
@@ -157,6 +158,20 @@ def test_what_is_not_native_is_not_deployed(described: EnvironmentDescription, t
     with pytest.raises(EnvironmentProblem, match="binary sleeper is not run: a script, run by /bin/sh"):
         asyncio.run(deployed(environment))
     assert not Path(environment.data_folder).exists()
+
+
+def test_a_script_is_deployed_where_anything_is_allowed(described: EnvironmentDescription, tmp_path: Path) -> None:
+    """That its process is the interpreter does not count against it."""
+    (tmp_path / "out" / "sleeper").write_bytes(b"#!/bin/sh\nexec sleep 600\n")
+    anything = {"sleeper": structs.replace(described.binaries["sleeper"], native="any")}
+
+    async def go() -> None:
+        environment = planned(structs.replace(described, binaries=anything), tmp_path)
+        members = await deployed(environment)
+        await gone(environment)
+        assert {member.executable.binary_class for member in members} == {"script"}
+
+    asyncio.run(go())
 
 
 def report_of(described: EnvironmentDescription, folder: Path, **changed: object) -> Path:

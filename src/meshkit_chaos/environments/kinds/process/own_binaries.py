@@ -68,7 +68,9 @@ def opened_program(spec: MemberSpec, binaries: Mapping[str, BinaryFacts]) -> Ite
 def refuse_other_binaries(members: Iterable[MemberUp]) -> None:
     """Look once more, at the running processes, whether they are what was verified. Raises EnvironmentProblem."""
     for member in members:
-        if member.executable is not None and member.pid and member.binary_digest != member.executable.digest:
+        if member.executable is None or member.executable.binary_class == "script":
+            continue  # the process of a script is its interpreter, which read it through the descriptor that was hashed
+        if member.pid and member.binary_digest != member.executable.digest:
             raise EnvironmentProblem(
                 f"member {member.name} runs SHA-256 {member.binary_digest or 'unknown'}, "
                 f"and {member.executable.digest} was verified"
