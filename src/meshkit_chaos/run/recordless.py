@@ -74,6 +74,8 @@ def _deployed(seen: dict[str, MemberState], folder: Path, run_folder: Path) -> U
 
 async def _attached(environment: StandingEnvironment, *, broken: bool) -> Undone:
     """What nobody's run is known to have broken may be somebody's work: that is only told."""
+    if acting := await environment.quiesce():
+        return Undone(acted=False, left=acting)
     wrong = await _wrong(environment)
     if not wrong:
         return Undone(acted=False)

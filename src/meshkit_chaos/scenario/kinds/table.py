@@ -29,6 +29,7 @@ KINDS: Final = {
     "simulated": _built_in("simulated"),
     "attached": _built_in("attached"),
     "compose": _built_in("compose"),
+    "kubernetes": _built_in("kubernetes"),
 }
 
 

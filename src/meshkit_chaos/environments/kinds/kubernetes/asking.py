@@ -41,7 +41,7 @@ class PodAsking:
             may_run=permission.NOTHING,
             client=self.client,
             timeout=timeout,
-            reach=Knocking(self._reach) if isinstance(check, TcpCheck) and check.expect is None else self._reach,
+            reach=Knocking(self._reach, timeout) if isinstance(check, TcpCheck) and check.expect is None else self._reach,
         )
 
     async def operate(self, member: str, argv: tuple[str, ...], *, what: str, within: Duration, undoes: bool) -> Ended:

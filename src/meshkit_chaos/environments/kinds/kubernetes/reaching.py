@@ -26,8 +26,9 @@ from meshkit_chaos.network.clients import member_client
 from meshkit_chaos.network.lab import Streams
 from meshkit_chaos.scenario.kinds.kubernetes.settings import KubernetesMesh, ReachBy
 from meshkit_chaos.scenario.metric_sources import TlsFiles
+from meshkit_chaos.slo import Duration
 
-_REFUSAL_WITHIN_S: Final = 0.1
+_REFUSAL_WITHIN_S: Final = 1.0
 _OF_ONE_HOP: Final = frozenset({"host", "connection", "content-length", "transfer-encoding"})
 
 
@@ -98,14 +99,14 @@ class PodReach(FromHere):
 class Knocking(FromHere):
     """For a check that only connects. A tunnel opens even where nobody listens, so its refusal is given time to come."""
 
-    def __init__(self, reach: PodReach) -> None:
-        self._reach = reach
+    def __init__(self, reach: PodReach, timeout: Duration) -> None:
+        self._reach, self._patience_s = reach, min(timeout.seconds / 3, _REFUSAL_WITHIN_S)
 
     async def connect(self, host: str, port: int) -> Streams:
         reader, writer = await self._reach.connect(host, port)
         if self._reach.tunnels(host):
             with contextlib.closing(writer), contextlib.suppress(TimeoutError):
-                await asyncio.wait_for(reader.read(1), _REFUSAL_WITHIN_S)
+                await asyncio.wait_for(reader.read(1), self._patience_s)
         return reader, writer
 
 

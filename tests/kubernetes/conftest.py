@@ -1,0 +1,34 @@
+"""No test reaches a cluster of whoever runs it, unless that one is named for it."""
+
+from __future__ import annotations
+
+import gc
+import os
+import warnings
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+_ONLY_WITH = {
+    "test_real_cluster.py": "MESHKIT_CHAOS_TEST_KUBECONFIG",
+    "test_real_api_server.py": "MESHKIT_CHAOS_TEST_KUBE_BINARIES",
+}
+collect_ignore = [name for name, variable in _ONLY_WITH.items() if not os.environ.get(variable)]
+
+
+@pytest.fixture(autouse=True)
+def own_kubeconfig(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Where a fake cluster in the test's folder writes its administrator's."""
+    monkeypatch.setenv("KUBECONFIG", str(tmp_path / "admin.kubeconfig"))
+    monkeypatch.setenv("MESHKIT_CHAOS_STATE", str(tmp_path / "state"))
+    monkeypatch.delenv("KUBERNETES_SERVICE_HOST", raising=False)
+
+
+@pytest.fixture(autouse=True)
+def cancelled_connections() -> Iterator[None]:
+    """A request that is cancelled while it connects leaves its socket to the collector, which must not fail a later test."""
+    with warnings.catch_warnings():
+        warnings.simplefilter("ignore", ResourceWarning)
+        yield
+        gc.collect()

@@ -1,0 +1,231 @@
+"""A fake cluster with a mesh in it, and environments that are opened on it."""
+
+from __future__ import annotations
+
+import asyncio
+import copy
+import functools
+import json
+import os
+import re
+import sys
+from collections.abc import AsyncIterator, Callable, Coroutine
+from contextlib import AsyncExitStack, asynccontextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import yaml
+
+from meshkit_chaos.campaign.results import read_results
+from meshkit_chaos.cli.reading import load_environment_alone, load_scenarios_for
+from meshkit_chaos.clock import SystemClock, ulid
+from meshkit_chaos.environments.kinds.driver import EnvironmentRequest
+from meshkit_chaos.environments.kinds.kubernetes.client.resources import Object
+from meshkit_chaos.environments.kinds.kubernetes.driver import DRIVER
+from meshkit_chaos.environments.kinds.kubernetes.environment import KubernetesEnvironment
+from meshkit_chaos.environments.kinds.kubernetes.fake.behaviour import ClusterBehaviour
+from meshkit_chaos.environments.kinds.kubernetes.fake.cluster import FakeCluster, cluster_of_processes
+from meshkit_chaos.environments.kinds.kubernetes.lease import LASTING_S
+from meshkit_chaos.environments.kinds.simulated.environment import SimulatedEnvironment
+from meshkit_chaos.environments.permission import allowed, commands_of
+from meshkit_chaos.faults import LinkPolicy, Shape
+from meshkit_chaos.journal import events as ev
+from meshkit_chaos.plan import Plan, capabilities_of, make_plan
+from meshkit_chaos.scenario.environment import EnvironmentDescription
+from meshkit_chaos.slo import Duration
+
+ROOT = Path(__file__).parents[2]
+EXAMPLE = ROOT / "examples" / "etcd" / "kubernetes"
+PACK = ROOT / "src" / "meshkit_chaos" / "packs" / "etcd"
+ACCOUNT = "system:serviceaccount:mesh:meshkit-chaos"
+MINUTE = Duration.parse("1m")
+DEPLOYED: Object = {"namespace": None, "deploy": {"manifests": [str(EXAMPLE / "k8s")]}}
+CUT = Shape(member="etcd-0", towards=("etcd-1",), policy=LinkPolicy(cut=True), layer="cut", lasting=MINUTE)
+STEPS: dict[str, Object] = {
+    kind: {"fault": kind, "target": {"names": ["etcd-2"]}}
+    | ({} if "restart" in kind else {"hold": "2s"})
+    | ({"with": parameters} if parameters else {})
+    for kind, parameters in {
+        **dict.fromkeys(("kill", "restart", "stop", "rolling-restart", "pause", "partition")),
+        "latency": {"delay": "50ms", "jitter": "5ms"},
+        "packet-loss": {"loss": "25%"},
+        **{kind: {"share": "20%"} for kind in ("corruption", "duplication", "reordering", "cpu-pressure")},
+        "bandwidth": {"rate": "256kbit"},
+        "memory-pressure": {"left": "64mb"},
+    }.items()
+}
+"""Every fault that pods can suffer."""
+_DOCUMENT: Object = {
+    "version": 1,
+    "name": "staging",
+    "kind": "kubernetes",
+    "namespace": "mesh",
+    "members": {"statefulset": "etcd", "count": 3},
+    "ports": {"client": 2379},
+    "pause_helper": {"image": "busybox:1.37"},
+}
+_SIMULATED: Object = {
+    "version": 1,
+    "name": "backing",
+    "kind": "simulated",
+    "members": ["node-0", "node-1", "node-2"],
+    "simulated": {"election": "1ms", "rejoin": "1ms"},
+}
+_MANIFESTS = list(yaml.safe_load_all((EXAMPLE / "k8s" / "etcd.yaml").read_bytes()))
+
+
+def in_loop(test: Callable[..., Coroutine[Any, Any, None]]) -> Callable[..., None]:
+    @functools.wraps(test)
+    def run(**fixtures: Any) -> None:
+        asyncio.run(test(**fixtures))
+
+    return run
+
+
+def written(path: Path, document: Object) -> Path:
+    path.write_text(
+        json.dumps({key: value for key, value in document.items() if value is not None}, indent=1), encoding="utf-8"
+    )
+    return path
+
+
+def document(folder: Path, **keys: Any) -> Path:
+    return written(folder / "staging.yaml", _DOCUMENT | keys)
+
+
+def scenarios(folder: Path, **steps: list[Object]) -> Path:
+    """A scenario for each list of steps, about the environment that ``document`` wrote."""
+    probe = {
+        "http": {"url": "http://${member.host}:${member.port.client}/version"},
+        "every": "500ms",
+        "timeout": "2s",
+        "need": "any",
+    }
+    alike = {
+        "steady_state": {"for": "1s", "within": "1m", "indicators": ["answers"]},
+        "objectives": [{"recover": "answers", "within": "2s", "disturbance": "optional"}],
+        "rollback": {"within": "2m"},
+        "timeout": "10m",
+    }
+    several = [{"id": name, "title": name, "steps": each, **alike} for name, each in steps.items()]
+    whole = {"version": 1, "environment": "staging.yaml", "indicators": {"answers": {"probe": probe}}, "scenarios": several}
+    return written(folder / "chaos-scenarios.yaml", whole)
+
+
+def copy_of_pack(folder: Path, file: str) -> None:
+    """Without the bursts that Chaos Mesh lacks, and with patience for a busy machine and a kubelet that backs off."""
+    text = (PACK / file).read_text(encoding="utf-8").replace(", burst: 3", "").replace("within: 20s,", "within: 90s,")
+    (folder / file).write_text(text.replace("timeout: 2m", "timeout: 5m"), encoding="utf-8")
+
+
+def scenarios_of_pack(file: str) -> list[str]:
+    return re.findall(r"^  - id: (\S+)$", (PACK / file).read_text(encoding="utf-8"), re.MULTILINE)
+
+
+def plan_of(description: EnvironmentDescription, *faults: str) -> Plan:
+    file = scenarios(Path(description.path).parent, trial=[STEPS[fault] for fault in faults])
+    return make_plan(load_scenarios_for(file, description).scenarios[0], description, capabilities_of(description), seed=1)
+
+
+def manifests(kind: str = "StatefulSet") -> list[Object]:
+    service, workload = copy.deepcopy(_MANIFESTS)
+    if kind == "Deployment":
+        workload |= {"kind": kind, "spec": {key: workload["spec"][key] for key in ("replicas", "selector", "template")}}
+    return [service, workload]
+
+
+def environment_in(folder: Path, **keys: Any) -> KubernetesEnvironment:
+    """As on a machine of its own, whose state lies in the folder of its marker."""
+    description, marker = load_environment_alone(document(folder, **keys)), ulid(SystemClock())
+    request = EnvironmentRequest(
+        description=description,
+        folder=folder / marker,
+        id="staging",
+        marker=marker,
+        given={},
+        may_run=allowed(commands_of(description)),
+        plan=plan_of(description, "kill") if "deploy" in keys else None,
+    )
+    return DRIVER.planned(request) if "deploy" in keys else DRIVER.open(DRIVER.register(request), request.folder)
+
+
+@dataclass
+class World:
+    """``open`` gives environments that are closed with it."""
+
+    cluster: FakeCluster
+    folder: Path
+    stack: AsyncExitStack
+
+    def open(self, **keys: Any) -> KubernetesEnvironment:
+        environment = environment_in(self.folder, **keys)
+        self.stack.push_async_callback(environment.close)
+        return environment
+
+    def pod(self, name: str) -> Object:
+        return self.cluster.objects.get("Pod", "mesh", name)
+
+    def specs(self, kind: str) -> list[Object]:
+        """Of all that were ever created."""
+        return [one["spec"] for change, one in self.cluster.objects.changes if change == "ADDED" and one["kind"] == kind]
+
+    def outlive(self, environment: KubernetesEnvironment) -> None:
+        """Its runner falls asleep, and its Lease expires."""
+        assert environment.scope.lease._renewing is not None
+        environment.scope.lease._renewing.cancel()
+        self.cluster.behaviour.ahead_s += LASTING_S + 2
+
+    async def until_only(self, *left: str) -> None:
+        for _ in range(3000):
+            if [one.split()[0] for one in await self.cluster.left_behind()] == list(left):
+                return
+            await asyncio.sleep(0.02)
+        raise AssertionError(f"left behind: {await self.cluster.left_behind()}")
+
+
+@asynccontextmanager
+async def world_in(
+    folder: Path, running: list[Object] | None = None, *, processes: Path | None = None, **behaviour: Any
+) -> AsyncIterator[World]:
+    """Its pods are simulated members in a quick cluster, or the ``processes`` of a document in one of the usual speed."""
+    async with AsyncExitStack() as stack:
+        if processes is not None:
+            cluster = await stack.enter_async_context(cluster_of_processes(load_environment_alone(processes), folder))
+        else:
+            backing = SimulatedEnvironment(
+                load_environment_alone(written(folder / "backing.yaml", _SIMULATED)), SystemClock(), marker="it"
+            )
+            stack.push_async_callback(backing.close)
+            await backing.deploy()
+            quick = ClusterBehaviour(**{"injects_after_s": 0, "restarts_after_s": 0.02, "webhook_timeout_s": 0} | behaviour)
+            cluster = await stack.enter_async_context(FakeCluster(backing, folder, quick).serving())
+        cluster.kubeconfig()
+        await cluster.apply(manifests() if running is None else running, "mesh")
+        yield World(cluster, folder, stack)
+
+
+async def started(folder: Path, *words: object, **variables: object) -> asyncio.subprocess.Process:
+    """The command in a process of its own. What it says goes to ``said.txt``: a pipe would stay open with its watchdog."""
+    with (folder / "said.txt").open("wb") as said:
+        env = os.environ | {name: str(value) for name, value in variables.items()}
+        argv = (sys.executable, "-m", "meshkit_chaos", *map(str, words))
+        return await asyncio.create_subprocess_exec(
+            *argv, cwd=folder, env=env, stdout=said, stderr=said, start_new_session=True
+        )
+
+
+async def typed(folder: Path, *words: object, **variables: object) -> tuple[int, str]:
+    code = await (await started(folder, *words, **variables)).wait()
+    return code, (folder / "said.txt").read_text(encoding="utf-8")
+
+
+def assert_bitten_and_undone(out: Path, *, runs: int) -> None:
+    """What must hold of each run however busy the machine is."""
+    results = read_results(out)
+    assert len(results.records) == runs
+    for verdict, record in zip(results.verdict.runs, results.records, strict=True):
+        assert record is not None, verdict
+        assert (verdict.outcome, verdict.environment) == ("completed", "clean"), verdict
+        assert {effect.bit for _, effect in record.of(ev.EffectObserved)} == {True}, verdict
+        assert len(list(record.of(ev.RevertDone))) == len(list(record.of(ev.FaultIntended))), verdict

@@ -1,0 +1,72 @@
+"""The conformance kit on a mesh in the fake cluster: of each workload, running and deployed, and with every fault."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from pathlib import Path
+
+import pytest
+from kube_world import (
+    DEPLOYED,
+    STEPS,
+    manifests,
+    world_in,
+)
+
+from meshkit_chaos import conformance as kit
+from meshkit_chaos.conformance import elsewhere_main
+from meshkit_chaos.environments.kinds.kubernetes.client.resources import (
+    Object,
+)
+from meshkit_chaos.environments.protocol import Environment
+from meshkit_chaos.faults import (
+    CATALOGUE,
+    LeverCall,
+)
+from meshkit_chaos.slo.codec import encode
+
+pytestmark = pytest.mark.slow
+MESHES: dict[str, tuple[list[Object], Object]] = {
+    "statefulset": (manifests(), {}),
+    "deployment": (manifests("Deployment"), {"members": {"deployment": "etcd", "count": 3}, "pause_helper": None}),
+    "deployed": ([], DEPLOYED),
+}
+
+
+def case_in(folder: Path, mesh: str = "statefulset", fault: str = "") -> kit.Case:
+    """Another process takes a second to start, so only the first mesh is undone by one; the rest by another object."""
+    running, keys = MESHES[mesh]
+
+    @asynccontextmanager
+    async def opened() -> AsyncIterator[Environment]:
+        async with world_in(folder, running) as world:
+            environment = world.open(**keys)
+            if not running:
+                await environment.deploy()
+            yield environment
+            assert await environment.teardown() == ()
+            await world.until_only()
+
+    async def elsewhere(environment: Environment, calls: tuple[LeverCall, ...]) -> None:
+        if mesh == "statefulset" and not fault:
+            await kit.undo_elsewhere(folder / environment.marker, calls)
+        else:
+            await elsewhere_main.main(folder / environment.marker, encode(calls))
+
+    parameters = STEPS.get(fault, {}).get("with", {})
+    return kit.Case(open=opened, fault=CATALOGUE.get(fault), parameters=parameters, elsewhere=elsewhere, tolls=False)
+
+
+@pytest.mark.parametrize("check", kit.checks(case_in(Path())), ids=str)
+@pytest.mark.parametrize("mesh", MESHES)
+def test_a_mesh_in_kubernetes_keeps_the_rules(tmp_path: Path, mesh: str, check: kit.Check) -> None:
+    """And nothing is left, in the cluster or behind its pods."""
+    kit.hold(check, case_in(tmp_path, mesh))
+
+
+@pytest.mark.parametrize("check", kit.checks(case_in(Path(), fault="kill")), ids=str)
+@pytest.mark.parametrize("fault", STEPS)
+def test_each_fault_keeps_the_rules_on_pods(tmp_path: Path, fault: str, check: kit.Check) -> None:
+    """It bites, and is undone from wherever it was left."""
+    kit.hold(check, case_in(tmp_path, fault=fault))

@@ -1,0 +1,239 @@
+"""What is refused before anything is touched: by lint, by the plan, and after asking the cluster."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import re
+from pathlib import Path
+from typing import Any
+
+import pytest
+import yaml
+from kube_world import (
+    ACCOUNT,
+    DEPLOYED,
+    EXAMPLE,
+    MINUTE,
+    PACK,
+    STEPS,
+    World,
+    document,
+    in_loop,
+    manifests,
+    plan_of,
+    scenarios,
+    world_in,
+    written,
+)
+
+from meshkit_chaos.cli.app import run
+from meshkit_chaos.cli.reading import load_environment_alone
+from meshkit_chaos.environments.kinds.kubernetes.client.resources import (
+    Object,
+)
+from meshkit_chaos.environments.kinds.kubernetes.driver import DRIVER
+from meshkit_chaos.environments.kinds.kubernetes.fake.admission import check_schema
+from meshkit_chaos.environments.kinds.kubernetes.locating import mesh_of
+from meshkit_chaos.environments.kinds.kubernetes.manifests import read_manifests
+from meshkit_chaos.errors import CannotRun, DocumentError, EnvironmentProblem
+from meshkit_chaos.faults import (
+    CATALOGUE,
+    Aim,
+)
+
+
+@pytest.mark.parametrize(
+    ("keys", "said"),
+    [
+        ({"namespace": None}, "needs the key 'namespace' or 'deploy'"),
+        ({"deploy": {"manifests": ["k8s"]}}, "gets a namespace of its own"),
+        ({"namespace": "mesh/../other"}, "not the name of a namespace"),
+        ({"namespace": "${var.where}"}, "unknown template"),
+        ({"members": {"statefulset": "etcd"}}, "count"),
+        ({"members": {"count": 3}}, "statefulset"),
+        ({"members": {"deployment": "web", "count": 2}, "stop_by": "scaling"}, "chooses by itself"),
+        ({"host": "etcd.mesh.svc"}, "all members would have the host"),
+        ({"ports": ["client"]}, "have numbers"),
+        ({"metrics": {"url": "http://${member.pod}/metrics"}}, "known only in checks and commands"),
+    ],
+)
+def test_lint_tells_what_is_wrong_with_the_document(tmp_path: Path, keys: Object, said: str) -> None:
+    """Each mistake with its line."""
+    with pytest.raises(DocumentError, match=rf"staging.yaml:\d+.*{said}"):
+        load_environment_alone(document(tmp_path, **keys))
+
+
+@pytest.mark.parametrize(
+    ("keys", "step", "said"),
+    [
+        ({"pause_helper": None}, {"fault": "pause"}, "write `pause_helper: {image:"),
+        ({}, {"fault": "udp-blocked"}, "whatever their protocol or port"),
+        ({}, {"fault": "packet-loss", "with": {"loss": "10%", "burst": 3}}, "leave out `burst`"),
+        ({}, {"fault": "disk-full"}, "fill-disk"),
+        ({}, {"fault": "kill", "target": {"count": 2}}, "blast radius"),
+        ({"stop_by": "scaling"}, {"fault": "stop"}, "stops only the last member"),
+    ],
+)
+def test_the_plan_refuses_without_a_cluster(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], keys: Object, step: Object, said: str
+) -> None:
+    """What the documents alone rule out is named."""
+    document(tmp_path, **keys)
+    assert run(["plan", "--file", str(scenarios(tmp_path, trial=[{"target": {"count": 1}, "hold": "1s"} | step]))]) in {2, 4}
+    assert said in " ".join("".join(capsys.readouterr()).split())
+
+
+async def lacks(world: World, *faults: str, **keys: Any) -> str:
+    plan, before = plan_of(load_environment_alone(document(world.folder, **keys)), *faults), len(world.cluster.objects.changes)
+    reasons = await asyncio.to_thread(DRIVER.lacking, plan)
+    assert len(world.cluster.objects.changes) == before, "something was touched"
+    return "; ".join(reasons)
+
+
+@in_loop
+async def test_what_the_cluster_lacks_is_named(tmp_path: Path) -> None:
+    """All at once, and only for the faults that need it."""
+    async with world_in(tmp_path, chaos_mesh="absent", metrics_server=False, resizes=False, baseline=True) as world:
+        said = await lacks(world, "kill", "memory-pressure")
+        assert re.search("Chaos Mesh is not installed: kill, links.*cannot resize.*metrics-server is not installed", said)
+        assert re.search("violates PodSecurity.*give `pause_helper` a `namespace`", await lacks(world, "pause"))
+        assert await lacks(world, "rolling-restart") == ""
+
+
+@in_loop
+async def test_a_mesh_that_is_not_as_the_document_says_is_refused(tmp_path: Path) -> None:
+    """So is a fault that would reach the node, or could not be undone."""
+    service, workload = manifests()
+    workload["spec"]["template"]["spec"]["hostNetwork"] = True
+    del workload["spec"]["template"]["spec"]["containers"][0]["resources"]
+    async with world_in(tmp_path, [service, workload]) as world:
+        said = await lacks(world, "partition", members={"statefulset": "etcd", "count": 5, "container": "main"})
+        assert re.search(
+            "3 replicas, and the blast radius was planned for 5.*no container main.*would hit the whole node", said
+        )
+        assert "has no limit of cpu" in await lacks(world, "cpu-pressure")
+        assert "no statefulset etcd in namespace other" in await lacks(world, "kill", namespace="other")
+
+
+@in_loop
+async def test_manifests_that_reach_beyond_the_namespace_are_refused(tmp_path: Path) -> None:
+    """Every one of them by its name, when planning and when deploying."""
+    items = [
+        {"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "ClusterRole", "metadata": {"name": "reader"}},
+        {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "dns", "namespace": "kube-system"}},
+        {"apiVersion": "example.org/v1", "kind": "Widget", "metadata": {"name": "one"}},
+    ]
+    written(tmp_path / "all.json", {"kind": "List", "items": items})
+    keys = DEPLOYED | {"deploy": {"manifests": ["all.json"]}}
+    said = "ConfigMap dns .* kube-system.*ClusterRole reader .* whole cluster.*knows no Widget.*have no StatefulSet etcd"
+    async with world_in(tmp_path, []) as world:
+        assert re.search(said, await lacks(world, "kill", **keys))
+        with pytest.raises(CannotRun, match=said):
+            await world.open(**keys).deploy()
+        assert not world.cluster.objects.changes
+
+
+HELM = """---
+# Source: nothing
+---
+{apiVersion: v1, kind: Pod, metadata: {name: test, annotations: {helm.sh/hook: test}}}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata: {name: peers, namespace: meshkit-chaos-namespace}
+data: {peer: etcd.meshkit-chaos-namespace.svc, since: 2026-01-02}
+"""
+
+
+def read(folder: Path, path: str) -> list[Object]:
+    description = load_environment_alone(document(folder, namespace=None, deploy={"manifests": [path]}))
+    return [one.body for one in asyncio.run(read_manifests(mesh_of(description, "X")))]
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+def test_what_helm_prints_is_read_however_it_was_saved(tmp_path: Path, encoding: str) -> None:
+    """With the run's namespace in it, without the chart's tests, and with dates as text."""
+    (tmp_path / "my chart.yaml").write_text(HELM, encoding=encoding, newline="\r\n")
+    assert [one["data"] for one in read(tmp_path, "my chart.yaml")] == [
+        {"peer": "etcd.meshkit-chaos-run-x.svc", "since": "2026-01-02"}
+    ]
+
+
+@pytest.mark.parametrize(
+    ("name", "text", "said"),
+    [
+        ("a.yaml", "password: hunter2: x", r"a.yaml:1 is not YAML$"),
+        ("a.yaml", "- replicas: 3", "document 1 of .* is no manifest"),
+        ("Chart.yaml", "name: etcd", "is a Helm chart"),
+        ("kustomization.yaml", "resources: []", "`kubectl kustomize` for .* cannot be run"),
+    ],
+)
+def test_what_is_no_manifest_is_told(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str, text: str, said: str) -> None:
+    """With its place, and without its text."""
+    monkeypatch.setenv("PATH", str(tmp_path))
+    (tmp_path / "k8s").mkdir()
+    (tmp_path / "k8s" / name).write_text(text)
+    with pytest.raises((CannotRun, EnvironmentProblem), match=said):
+        read(tmp_path, "k8s")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("fault", "keys"),
+    [
+        *(
+            (fault, {})
+            for fault in ("kill", "stop", "rolling-restart", "pause", "partition", "cpu-pressure", "memory-pressure")
+        ),
+        *((fault, {"stop_by": by}) for fault in ("stop", "rolling-restart") for by in ("eviction", "scaling")),
+        ("pause", {"pause_helper": {"image": "busybox", "namespace": "tools"}}),
+    ],
+    ids=str,
+)
+@in_loop
+async def test_the_printed_roles_are_enough_and_no_more(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, fault: str, keys: Object
+) -> None:
+    """Without them a run is refused. It uses each right that changes something, but for the way out of a hung fault."""
+    async with world_in(tmp_path) as world:
+        monkeypatch.setenv("KUBECONFIG", str(world.cluster.kubeconfig(ACCOUNT)))
+        mesh = world.open(**keys)
+        plan = plan_of(mesh.state.description, fault)
+        with pytest.raises(CannotRun, match=r"this user may not get/list/watch.* pods in mesh.*env rbac"):
+            await mesh.claim(plan)
+        documents = await asyncio.to_thread(DRIVER.permissions, plan.environment, [plan.scenario], account="meshkit-chaos")
+        await world.cluster.apply(documents, "mesh")
+        await mesh.claim(plan)
+        kind = CATALOGUE[fault]
+        aim = Aim(
+            node="a",
+            targets=("etcd-2",),
+            members=plan.capabilities.members,
+            parameters=kind.completed(STEPS[fault].get("with", {})),
+            lasting=MINUTE,
+        )
+        before = await mesh.observe()
+        await mesh.pull_together(kind.inject(aim), lasting=MINUTE)
+        assert kind.effect(aim, "etcd-2", before, await mesh.observe()) is None
+        await mesh.pull_together(kind.revert(aim), lasting=MINUTE)
+        await mesh.close()
+        await world.until_only()
+        granted = {(rule["resources"][0], verb) for one in documents for rule in one.get("rules", ()) for verb in rule["verbs"]}
+        unused = granted - {(right.resource, right.verb) for right in world.cluster.server.asked}
+        assert {right for right in unused if right[1] not in {"get", "watch"}} <= {("pods", "delete")}
+
+
+def test_env_rbac_prints_roles_behind_their_policies(capsys: pytest.CaptureFixture[str]) -> None:
+    """As YAML and JSON alike, valid by the schemas; another kind of environment is told that it has none."""
+    pack = ["env", "rbac", "--file", str(PACK / "chaos-scenarios.yaml")]
+    asked = [*pack, "--env", str(EXAMPLE / "deployed.yaml"), "--account", "ci:chaos"]
+    assert run(asked) == 0
+    documents = list(yaml.safe_load_all(capsys.readouterr().out))
+    assert run([*asked, "--format", "json"]) == 0
+    assert json.loads(capsys.readouterr().out)["items"] == documents
+    policy = ["ValidatingAdmissionPolicy", "ValidatingAdmissionPolicyBinding"]
+    assert [one["kind"] for one in documents] == [*policy * 3, "ServiceAccount", "ClusterRole", "ClusterRoleBinding"]
+    for one in documents:
+        check_schema(one)
+    assert run(pack) == run([*asked, "--account", "it's"]) == 4

@@ -1,0 +1,196 @@
+"""Kubeconfigs as people have them, each tried over TLS on the fake API server."""
+
+from __future__ import annotations
+
+import asyncio
+import base64
+import contextlib
+import json
+import os
+from pathlib import Path
+
+import pytest
+import yaml
+from kube_world import (
+    World,
+    in_loop,
+    world_in,
+    written,
+)
+
+from meshkit_chaos.clock import ManualClock, SystemClock
+from meshkit_chaos.environments.kinds.kubernetes.client.api import ApiRefusal, KubeApi
+from meshkit_chaos.environments.kinds.kubernetes.client.kubeconfig import KubeContext, load_context
+from meshkit_chaos.environments.kinds.kubernetes.client.resources import (
+    PODS,
+    Object,
+)
+from meshkit_chaos.errors import CannotRun, EnvironmentProblem
+
+PLUGIN = """#!/bin/sh
+cd "$(dirname "$0")"
+echo "$1 $REGION $KUBERNETES_EXEC_INFO" >> asked
+cat answer
+"""
+EXEC: Object = {
+    "apiVersion": "client.authentication.k8s.io/v1",
+    "command": "./plugin",
+    "args": ["get-token"],
+    "env": [{"name": "REGION", "value": "eu"}],
+    "provideClusterInfo": True,
+}
+
+
+def encoded(text: str) -> str:
+    return base64.b64encode(text.encode()).decode()
+
+
+def api_of(world: World, user: Object, cluster: Object | None = None, clock: ManualClock | None = None) -> KubeApi:
+    path = world.cluster.kubeconfig()
+    config = json.loads(path.read_bytes())
+    config["users"][0]["user"] = user
+    config["clusters"][0]["cluster"] |= cluster or {}
+    path.write_text(yaml.safe_dump(config), encoding="utf-8-sig", newline="\r\n")
+    return opened(world, load_context("", os.environ), clock)
+
+
+def opened(world: World, context: KubeContext, clock: ManualClock | None = None) -> KubeApi:
+    api = KubeApi(lambda: context, clock or SystemClock())
+    world.stack.push_async_callback(api.close)
+    return api
+
+
+def plugin_gives(folder: Path, **status: str) -> None:
+    (folder / "plugin").write_text(PLUGIN)
+    (folder / "plugin").chmod(0o755)
+    written(folder / "answer", {"kind": "ExecCredential", "status": status})
+
+
+@in_loop
+async def test_every_kind_of_credential_gets_in(tmp_path: Path) -> None:
+    """Tokens and certificates, in the file, beside it or from a plugin; and each way to trust the server."""
+    async with world_in(tmp_path, []) as world:
+        pair, token = world.cluster.certificate("admin"), {"token": world.cluster.token()}
+        for name, text in {
+            "my cert": pair.cert,
+            "key": pair.key,
+            "token": f"{token['token']}\r\n",
+            "ca": world.cluster.authority.cert,
+        }.items():
+            (tmp_path / name).write_text(text)
+        plugin_gives(tmp_path, clientCertificateData=pair.cert, clientKeyData=pair.key)
+        for user, cluster in (
+            ({"tokenFile": "token", "token": "older"}, {}),
+            ({"client-certificate": "my cert", "client-key": "key"}, {}),
+            ({"client-certificate-data": encoded(pair.cert), "client-key-data": encoded(pair.key)}, {}),
+            ({"exec": EXEC | {"env": None}}, {}),
+            (token, {"certificate-authority-data": None, "certificate-authority": "ca", "tls-server-name": "kubernetes"}),
+            (token, {"certificate-authority-data": None, "insecure-skip-tls-verify": True}),
+        ):
+            assert await api_of(world, user, cluster).served("v1")
+
+
+@pytest.mark.parametrize(
+    ("user", "cluster", "said"),
+    [
+        ({"token": "hunter2"}, {}, r"\(401\)"),
+        ({"token": "hunter2\nhunter2"}, {}, "a line break"),
+        ({"token": ["hunter2"]}, {}, "the user 'admin' .* cannot be used"),
+        ({"tokenFile": "gone"}, {}, "the token in .*gone cannot be read"),
+        ({"client-certificate-data": encoded("hunter2")}, {}, "certificates cannot be used"),
+        ({"auth-provider": {"name": "gcp"}}, {}, "auth-provider"),
+        ({"exec": EXEC}, {}, "plugin .* cannot be run"),
+        ({"exec": EXEC | {"command": "echo", "args": ["hunter2"]}}, {}, "printed no ExecCredential"),
+        ({"exec": EXEC | {"command": "sh", "args": ["-c", "echo log in >&2; exit 3"]}}, {}, "status 3: log in"),
+        ({}, {"tls-server-name": "another"}, "does not answer: .*mismatch"),
+        ({}, {"proxy-url": "ftp://me:hunter2@127.0.0.1"}, "is no URL"),
+    ],
+)
+@in_loop
+async def test_what_does_not_get_in_is_told_without_the_secret(
+    tmp_path: Path, user: Object, cluster: Object, said: str
+) -> None:
+    """In words that say where to look."""
+    async with world_in(tmp_path, []) as world:
+        with pytest.raises((CannotRun, EnvironmentProblem), match=said) as raised:
+            await api_of(world, user, cluster).served("v1")
+        assert "hunter2" not in raised.value.message
+
+
+@in_loop
+async def test_a_plugin_is_asked_again_before_its_token_ends_and_after_a_401(tmp_path: Path) -> None:
+    """Once each time, however many requests wait for it."""
+    async with world_in(tmp_path, []) as world:
+        clock = ManualClock()
+        api = api_of(world, {"exec": EXEC}, clock=clock)
+
+        async def asked() -> list[str]:
+            await asyncio.gather(*(api.served("v1") for _ in range(3)))
+            return (tmp_path / "asked").read_text().splitlines()
+
+        plugin_gives(tmp_path, token=world.cluster.token(), expirationTimestamp="2026-01-01T00:01:00Z")
+        (first,) = await asked()
+        assert json.loads(first.removeprefix("get-token eu "))["spec"]["cluster"]["server"] == world.cluster.url
+        assert len(await asked()) == 1
+        clock.advance_to(55 * 10**9)
+        assert len(await asked()) == 2
+        world.cluster.server.users.clear()
+        plugin_gives(tmp_path, token=world.cluster.token())
+        assert len(await asked()) == 3
+
+
+@in_loop
+async def test_inside_a_pod_its_account_is_used(tmp_path: Path) -> None:
+    """Unless a context is named, which then is missed."""
+    async with world_in(tmp_path, []) as world:
+        (tmp_path / "token").write_text(world.cluster.token())
+        (tmp_path / "ca.crt").write_text(world.cluster.authority.cert)
+        variables = {
+            "HOME": str(tmp_path),
+            "KUBERNETES_SERVICE_HOST": "127.0.0.1",
+            "KUBERNETES_SERVICE_PORT": world.cluster.url.rpartition(":")[2],
+        }
+        context = load_context("", variables, account=tmp_path)
+        assert context.inside
+        assert await opened(world, context).served("v1")
+        with pytest.raises(CannotRun, match="there is no kubeconfig"):
+            load_context("staging", variables, account=tmp_path)
+
+
+@in_loop
+async def test_a_request_goes_through_the_proxy_as_the_impersonated_user(tmp_path: Path) -> None:
+    """And is sent again when the server asks for patience."""
+    tunnels = []
+
+    async def pipe(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        with contextlib.closing(writer), contextlib.suppress(OSError):
+            while piece := await reader.read(65536):
+                writer.write(piece)
+
+    async def proxy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        tunnels.append((await reader.readuntil(b"\r\n\r\n")).split()[1].decode())
+        back, forth = await asyncio.open_connection(*tunnels[-1].split(":"))
+        writer.write(b"HTTP/1.1 200 OK\r\n\r\n")
+        await asyncio.gather(pipe(reader, forth), pipe(back, writer))
+
+    async with await asyncio.start_server(proxy, "127.0.0.1") as server, world_in(tmp_path, [], throttled=1) as world:
+        cluster = {"proxy-url": f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"}
+        with pytest.raises(ApiRefusal, match='User "jo" cannot list'):
+            await api_of(world, {"token": world.cluster.token(), "as": "jo"}, cluster).items(PODS.path("mesh"))
+        assert tunnels == [world.cluster.url.removeprefix("https://")]
+
+
+def test_of_several_files_the_first_to_say_something_wins(tmp_path: Path) -> None:
+    """Missing files and broken entries of others are passed over; an unknown context is told with those that there are."""
+    first = {"current-context": "a", "clusters": [{"name": "one", "cluster": {"server": "first"}}, {"name": "broken"}]}
+    second = {
+        "current-context": "b",
+        "contexts": [{"name": name, "context": {"cluster": "one"}} for name in "ab"],
+        "clusters": [{"name": "one", "cluster": {"server": "second"}}],
+    }
+    variables = {"KUBECONFIG": f"{tmp_path / 'gone'}::{written(tmp_path / '1', first)}:{written(tmp_path / '2', second)}"}
+    context = load_context("", variables)
+    assert (context.name, context.cluster.server) == ("a", "https://first")
+    with pytest.raises(CannotRun, match="there is no context 'c'") as raised:
+        load_context("c", variables)
+    assert raised.value.hint == "it has: a, b"

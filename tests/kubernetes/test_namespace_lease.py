@@ -1,0 +1,135 @@
+"""Undo lives in the cluster: durations, the Lease, and whoever comes later."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from pathlib import Path
+
+import pytest
+from kube_world import (
+    CUT,
+    DEPLOYED,
+    MINUTE,
+    in_loop,
+    manifests,
+    plan_of,
+    world_in,
+    written,
+)
+
+from meshkit_chaos.environments.kinds.kubernetes.client.resources import (
+    NAMESPACES,
+)
+from meshkit_chaos.environments.kinds.kubernetes.driver import DRIVER
+from meshkit_chaos.environments.kinds.kubernetes.own_namespace import delete_abandoned
+from meshkit_chaos.errors import EnvironmentBusy, EnvironmentProblem
+from meshkit_chaos.faults import (
+    CpuLimit,
+    Impose,
+    Kill,
+    Pause,
+    Start,
+    Stop,
+    Unshape,
+)
+from meshkit_chaos.slo import Duration
+
+EVERYTHING = (
+    CUT,
+    Impose(member="etcd-0", condition=CpuLimit(share=0.1), layer="a", lasting=MINUTE),
+    Pause("etcd-0"),
+    Kill("etcd-1"),
+    Stop("etcd-2"),
+)
+
+
+@pytest.mark.parametrize("ahead_s", [0, -3600, 3600])
+@in_loop
+async def test_of_two_runs_that_come_at_once_one_gets_the_namespace(tmp_path: Path, ahead_s: int) -> None:
+    """The other one is told who has it, and gets it afterwards, whatever their clocks say."""
+    async with world_in(tmp_path, ahead_s=ahead_s) as world:
+        both = world.open(), world.open()
+        results = await asyncio.gather(*(one.quiesce() for one in both), return_exceptions=True)
+        assert sorted(type(result).__name__ for result in results) == ["EnvironmentBusy", "tuple"]
+        first, second = both if results[0] == () else reversed(both)
+        with pytest.raises(EnvironmentBusy, match=f"namespace mesh is held by staging on .*{first.marker}"):
+            await second.pull(Kill("etcd-0"))
+        await first.close()
+        assert await second.quiesce() == ()
+
+
+@in_loop
+async def test_faults_end_by_themselves(tmp_path: Path) -> None:
+    """With nobody there, a crash, a stop, a pause and a cut are over after their hold and a margin; the Lease owns them."""
+    async with world_in(tmp_path) as world:
+        await world.open().pull_together((CUT, *EVERYTHING[2:]), lasting=Duration.parse("6s"))
+        assert {spec.get("duration") for spec in world.specs("PodChaos") + world.specs("NetworkChaos")} == {None, "26s", "66s"}
+        world.cluster.behaviour.ahead_s = 66
+        await world.until_only("Lease", "NetworkChaos", "Pod", "PodChaos", "PodChaos", "PodChaos")
+        world.cluster.objects.delete(world.cluster.objects.all("Lease")[0])
+        await world.until_only()
+
+
+@in_loop
+async def test_a_successor_undoes_all_and_the_sleeper_can_do_nothing_more(tmp_path: Path) -> None:
+    """Also a resize, a scaled workload and a helper elsewhere, which no owner takes along."""
+    async with world_in(tmp_path, [*manifests(), NAMESPACES.new({"name": "tools"})]) as world:
+        keys = {"stop_by": "scaling", "pause_helper": {"image": "busybox", "namespace": "tools"}}
+        sleeper, successor = world.open(**keys), world.open(**keys)
+        await sleeper.pull_together(EVERYTHING, lasting=MINUTE)
+        world.outlive(sleeper)
+        await successor.claim(plan_of(successor.state.description, "partition"))
+        assert await world.cluster.left_behind() == ["Lease meshkit-chaos"]
+        assert len(world.cluster.objects.all("Pod")) == 3
+        await successor.pull(CUT)
+        with pytest.raises(EnvironmentProblem, match="has lost the Lease"):
+            await sleeper.pull(Kill("etcd-0"))
+        await sleeper.pull(Unshape(member="etcd-0", layer="cut"))
+        await sleeper.close()
+        assert (await successor.observe())["etcd-0"].layers == ("cut",)
+
+
+@in_loop
+async def test_a_watchdog_need_not_wait_for_its_runners_lease(tmp_path: Path) -> None:
+    """It takes over at once, and leaves nothing."""
+    async with world_in(tmp_path) as world:
+        runner = world.open()
+        await runner.pull_together(EVERYTHING, lasting=MINUTE)
+        watchdog = DRIVER.open(runner.state, tmp_path / runner.marker)
+        assert await watchdog.quiesce() == ()
+        await watchdog.close()
+        await world.until_only()
+
+
+@in_loop
+async def test_an_undo_never_goes_to_another_cluster(tmp_path: Path) -> None:
+    """Another current context changes nothing, and the same context with another server is refused."""
+    async with world_in(tmp_path) as world:
+        first, second, path = world.open(), world.open(), world.cluster.kubeconfig()
+        config = json.loads(path.read_bytes()) | {"current-context": "production"}
+        written(path, config)
+        assert (await first.observe())["etcd-0"].up
+        config["clusters"][0]["cluster"]["server"] += "/other"
+        written(path, config)
+        with pytest.raises(EnvironmentProblem, match=r"leads to .*/other now"):
+            await second.pull(Start("etcd-0"))
+        assert config["users"][0]["user"]["token"] not in (tmp_path / first.marker / "environment.json").read_text()
+
+
+@in_loop
+async def test_the_namespace_of_a_dead_run_is_deleted_by_the_next(tmp_path: Path) -> None:
+    """Not one that only bears the label, and not one whose Lease is alive."""
+    stranger = NAMESPACES.new({"name": "stranger", "labels": {"meshkit-chaos/lifetime": "run"}})
+    async with world_in(tmp_path, [stranger]) as world:
+        dead, following = world.open(**DEPLOYED), world.open(**DEPLOYED)
+        await dead.deploy()
+        world.outlive(dead)
+        await dead.pull(CUT)
+        await delete_abandoned(following.scope.api)
+        assert all(map(world.cluster.objects.lives, world.cluster.objects.all("Namespace")))
+        world.outlive(dead)
+        assert len(await following.deploy()) == 3
+        assert await following.teardown() == ()
+        await world.until_only()
+        assert [one["metadata"]["name"] for one in world.cluster.objects.all()] == ["stranger"]

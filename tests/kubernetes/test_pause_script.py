@@ -1,0 +1,70 @@
+"""The helper's script on real processes, in a control group that is named as a container's is."""
+
+from __future__ import annotations
+
+import contextlib
+import secrets
+import shutil
+import signal
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from meshkit_chaos.environments.kinds.kubernetes.levers.pausing import SCRIPT, helper_pod
+from meshkit_chaos.errors import EnvironmentProblem
+
+
+def state_of(process: subprocess.Popen[bytes]) -> str:
+    return Path(f"/proc/{process.pid}/stat").read_text().split()[2]
+
+
+@contextlib.contextmanager
+def container() -> Iterator[tuple[str, list[subprocess.Popen[bytes]]]]:
+    """Its id, two processes in it, and one beside it."""
+    name = secrets.token_hex(32)
+    mount = next(line.split()[1] for line in Path("/proc/mounts").read_text().splitlines() if line.split()[2] == "cgroup2")
+    own = Path("/proc/self/cgroup").read_text().rpartition("0::/")[2].strip()
+    group = Path(mount, own, f"cri-containerd-{name}.scope")
+    try:
+        group.mkdir()
+    except OSError as error:
+        pytest.skip(f"needs a control group of its own: {error}")
+    processes = [subprocess.Popen(["sleep", "600"]) for _ in range(3)]
+    try:
+        for process in processes[:2]:
+            (group / "cgroup.procs").write_text(str(process.pid))
+        yield name, processes
+    finally:
+        for process in processes:
+            process.kill()
+            process.wait()
+        group.rmdir()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("ending", ["deleted", "its time", "killed"])
+def test_it_freezes_one_container_and_thaws_it(tmp_path: Path, ending: str) -> None:
+    """When it is asked to end, when its time is over, and as a second helper after one that was killed."""
+    shell = ["busybox", "sh"] if shutil.which("busybox") else ["sh"]
+    with container() as (name, processes):
+        words, last_words = [*shell, "-c", SCRIPT, "pause.sh", name], tmp_path / "last-words"
+        with subprocess.Popen([*words, "3" if ending == "its time" else "600", last_words], stdout=subprocess.PIPE) as helper:
+            assert helper.stdout is not None
+            said, stopped = helper.stdout.readline(), [state_of(process) == "T" for process in processes]
+            if ending != "its time":
+                helper.send_signal(signal.SIGTERM if ending == "deleted" else signal.SIGKILL)
+            helper.wait()
+        assert (said, stopped) == (b"frozen\n", [True, True, False])
+        if ending == "killed":
+            assert state_of(processes[0]) == "T"
+            subprocess.run([*words, "0", last_words], check=True)
+        assert last_words.read_text() == "thawed\n"
+        assert "T" not in map(state_of, processes)
+
+
+def test_no_helper_is_made_without_a_whole_id() -> None:
+    """An empty one would fit every process of the node."""
+    with pytest.raises(EnvironmentProblem, match="not the id of a container"):
+        helper_pod({}, image="busybox", node="node-1", container_id="", seconds=1)

@@ -1,0 +1,249 @@
+"""Each lever on pods: what it asks of the cluster, what proves it, and what happens when the cluster does not play along."""
+
+from __future__ import annotations
+
+import asyncio
+from decimal import Decimal
+from pathlib import Path
+
+import pytest
+from kube_world import (
+    CUT,
+    MINUTE,
+    in_loop,
+    manifests,
+    world_in,
+)
+from msgspec import structs
+
+from meshkit_chaos.environments.kinds.kubernetes.client.resources import (
+    POD_CHAOS,
+    at,
+)
+from meshkit_chaos.environments.kinds.kubernetes.driver import DRIVER
+from meshkit_chaos.environments.kinds.kubernetes.fake.chaos_mesh import policy_of
+from meshkit_chaos.environments.kinds.kubernetes.levers.limits import amount, lowered
+from meshkit_chaos.environments.kinds.kubernetes.levers.links import action_of
+from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.faults import (
+    CpuLimit,
+    Impose,
+    Kill,
+    LeverCall,
+    Lift,
+    LinkPolicy,
+    MemoryLimit,
+    NamedLever,
+    Pause,
+    Resume,
+    Start,
+    Stop,
+    Unshape,
+)
+from meshkit_chaos.slo import Duration, Ratio
+
+SLOW = structs.replace(CUT, policy=LinkPolicy(delay=Duration.parse("50ms")))
+UNCUT = Unshape(member="etcd-0", layer="cut")
+
+
+@in_loop
+async def test_a_new_process_is_told_from_a_new_pod(tmp_path: Path) -> None:
+    """A restart is a bare crash in the same pod; a rolling restart makes another pod, without Chaos Mesh."""
+    async with world_in(tmp_path) as world:
+        mesh, seen = world.open(), []
+        for calls in ((), (Kill("etcd-0"), Start("etcd-0")), (Stop("etcd-0"), Start("etcd-0"))):
+            await mesh.pull_together(calls, lasting=MINUTE)
+            seen.append((await mesh.observe())["etcd-0"].identity.split(" container "))
+        pods, containers = zip(*seen, strict=True)
+        assert pods[0] == pods[1] != pods[2]
+        assert len(set(containers)) == 3
+        assert [spec["action"] for spec in world.specs("PodChaos")] == ["container-kill"]
+
+
+@in_loop
+async def test_a_slot_of_a_deployment_outlives_its_pod(tmp_path: Path) -> None:
+    """The new pod takes the free slot, the others keep theirs, and another process agrees."""
+    async with world_in(tmp_path, manifests("Deployment")) as world:
+        mesh = world.open(members={"deployment": "etcd", "count": 3})
+        before = await mesh.observe()
+        await mesh.pull_together((Stop("etcd-0"), Start("etcd-0")), lasting=MINUTE)
+        after = await mesh.observe()
+        assert [name for name in before if before[name] != after[name]] == ["etcd-0"]
+        watchdog = DRIVER.open(mesh.state, tmp_path / mesh.marker)
+        assert await watchdog.observe() == after
+        await watchdog.close()
+
+
+@in_loop
+async def test_a_pod_that_only_bears_the_labels_is_no_member(tmp_path: Path) -> None:
+    """One that the workload does not own is never hit."""
+    async with world_in(tmp_path) as world:
+        world.pod("etcd-1")["metadata"]["ownerReferences"] = []
+        mesh = world.open()
+        await mesh.pull(Kill("etcd-1"))
+        assert not (await mesh.observe())["etcd-1"].up
+        assert not world.specs("PodChaos")
+
+
+@pytest.mark.parametrize("calls", [(Stop("etcd-0"),), (Stop("etcd-0"), Start("etcd-0"))], ids=["held", "rolling"])
+@in_loop
+async def test_eviction_respects_the_disruption_budget(tmp_path: Path, calls: tuple[LeverCall, ...]) -> None:
+    """A 429 leaves the member alone; with room in the budget it ends."""
+    async with world_in(tmp_path, least_ready=3) as world:
+        mesh = world.open(stop_by="eviction")
+        before = await mesh.observe()
+        with pytest.raises(EnvironmentProblem, match=r"\(429\).*disruption budget"):
+            await mesh.pull_together(calls, lasting=MINUTE)
+        assert await mesh.observe() == before
+        world.cluster.behaviour.least_ready = 2
+        await mesh.pull_together(calls, lasting=MINUTE)
+        assert (await mesh.observe())["etcd-0"].identity != before["etcd-0"].identity
+
+
+@in_loop
+async def test_scaling_holds_the_last_member_without_chaos_mesh(tmp_path: Path) -> None:
+    """Any other member is refused, since another pod than its own would go."""
+    async with world_in(tmp_path, chaos_mesh="absent") as world:
+        mesh = world.open(stop_by="scaling")
+        with pytest.raises(EnvironmentProblem, match="another pod than that of etcd-0"):
+            await mesh.pull(Stop("etcd-0"))
+        await mesh.pull(Stop("etcd-2"))
+        assert [state.up for state in (await mesh.observe()).values()] == [True, True, False]
+        await mesh.pull(Start("etcd-2"))
+        assert all(state.up for state in (await mesh.observe()).values())
+
+
+@pytest.mark.parametrize("replaced", ["etcd-0", "etcd-1"], ids=["sender", "receiver"])
+@in_loop
+async def test_a_replaced_pod_is_no_longer_cut(tmp_path: Path, replaced: str) -> None:
+    """Chaos Mesh still says AllInjected; the layer is neither in force nor clean."""
+    async with world_in(tmp_path) as world:
+        mesh = world.open()
+        await mesh.pull(CUT)
+        assert (await mesh.observe())["etcd-0"].layers == ("cut",)
+        await mesh.pull_together((Stop(replaced), Start(replaced)), lasting=MINUTE)
+        assert {"type": "AllInjected", "status": "True"} in world.cluster.objects.all("NetworkChaos")[0]["status"]["conditions"]
+        (layer,) = (await mesh.observe())["etcd-0"].layers
+        assert layer.endswith("not in force")
+
+
+@pytest.mark.slow
+@in_loop
+async def test_a_fault_that_never_injects_and_never_goes_costs_its_pod(tmp_path: Path) -> None:
+    """The pod is replaced, but not while another member is down; no object of Chaos Mesh is ever edited."""
+    async with world_in(tmp_path, chaos_mesh="no netem") as world:
+        mesh, old = world.open(lever_timeout="1s"), world.pod("etcd-0")
+        with pytest.raises(EnvironmentProblem, match=r"not injected within 1s: unable to set tcs.*sch_netem"):
+            await mesh.pull(SLOW)
+        await mesh.pull(Kill("etcd-2"))
+        with pytest.raises(EnvironmentProblem, match="did not take back"):
+            await mesh.pull(UNCUT)
+        assert world.pod("etcd-0") is old
+        await mesh.pull(Start("etcd-2"))
+        await mesh.pull(UNCUT)
+        assert world.pod("etcd-0") is not old
+        await world.until_only("Lease")
+        assert not {right.verb for right in world.cluster.server.asked if right.group == POD_CHAOS.group} & {"patch", "update"}
+
+
+@pytest.mark.slow
+@in_loop
+async def test_a_hung_chaos_mesh_costs_no_pod_and_keeps_the_lease(tmp_path: Path) -> None:
+    """The undo fails in words, and the Lease stays for whoever comes next."""
+    async with world_in(tmp_path) as world:
+        mesh, old = world.open(lever_timeout="1s"), world.pod("etcd-0")
+        await mesh.pull(CUT)
+        world.cluster.behaviour.chaos_mesh = "hung"
+        with pytest.raises(EnvironmentProblem, match="did not take back NetworkChaos"):
+            await mesh.pull(UNCUT)
+        await mesh.close()
+        assert world.pod("etcd-0") is old
+        assert world.cluster.objects.all("Lease")
+
+
+@pytest.mark.parametrize(
+    ("trouble", "said"), [("hung", "does not act on it"), ("webhook down", r"\(500\): failed calling webhook")]
+)
+@in_loop
+async def test_what_is_not_injected_in_time_never_strikes(tmp_path: Path, trouble: str, said: str) -> None:
+    """It is taken back before Chaos Mesh wakes up."""
+    async with world_in(tmp_path, chaos_mesh=trouble) as world:
+        with pytest.raises(EnvironmentProblem, match=said):
+            await world.open(lever_timeout="100ms").pull(Kill("etcd-0"))
+        assert not world.cluster.objects.all("PodChaos")
+
+
+@in_loop
+async def test_a_late_injection_is_seen_through_broken_watches(tmp_path: Path) -> None:
+    """After a 410 and a 504 inside a watch, objects are listed again."""
+    async with world_in(tmp_path, chaos_mesh="hung", watch_errors=[410, 504]) as world:
+        mesh, behaviour = world.open(), world.cluster.behaviour
+        cutting = asyncio.create_task(mesh.pull(CUT))
+        await world.cluster.objects.until(lambda: not behaviour.watch_errors)
+        behaviour.chaos_mesh = "works"
+        await cutting
+        assert (await world.cluster.node.backing.observe())["node-0"].layers
+
+
+@in_loop
+async def test_a_helper_that_was_killed_is_followed_by_one_that_thaws(tmp_path: Path) -> None:
+    """Until then its member counts as frozen, which it is."""
+    async with world_in(tmp_path) as world:
+        mesh = world.open()
+        await mesh.pull(Pause("etcd-0"))
+        await world.cluster.node.crash(world.cluster.objects.all("Pod")[-1])
+        assert (await mesh.observe())["etcd-0"].paused
+        assert (await world.cluster.node.backing.observe())["node-0"].paused
+        await mesh.pull(Resume("etcd-0"))
+        await world.until_only("Lease")
+
+
+@in_loop
+async def test_of_several_limits_the_strictest_holds(tmp_path: Path) -> None:
+    """Each is lifted alone, and in the end the container has what it had."""
+    async with world_in(tmp_path) as world:
+        mesh, container = world.open(), world.pod("etcd-0")["spec"]["containers"][0]
+        before = container["resources"]
+        for layer, limit in {"a": CpuLimit(share=0.02), "b": CpuLimit(share=0.5), "c": MemoryLimit(growth=0.5)}.items():
+            await mesh.pull(Impose(member="etcd-0", condition=limit, layer=layer, lasting=MINUTE))
+        for layer, cpu, memory in (("a", "20m", "48Mi"), ("c", "500m", "48Mi"), ("b", "500m", "512Mi")):
+            assert list(map(amount, container["resources"]["limits"].values())) == [amount(cpu), amount(memory)]
+            await mesh.pull(Lift(member="etcd-0", condition="limit-cpu", layer=layer))
+        assert container["resources"] == before
+        with pytest.raises(EnvironmentProblem, match="takes nothing away"):
+            await mesh.pull(Impose(member="etcd-0", condition=CpuLimit(share=1), layer="d", lasting=MINUTE))
+
+
+@pytest.mark.parametrize(("before", "after"), [("1000m", "0.1"), ("500m", "0.099"), ("10m", "0.010")])
+def test_a_lower_limit_keeps_the_qos_class(before: str, after: str) -> None:
+    """A request equals its limit afterwards only if it did before."""
+    assert lowered({"requests": {"cpu": before}, "limits": {"cpu": "1"}}, {"cpu": Decimal("0.1")})["requests"] == {"cpu": after}
+
+
+@pytest.mark.parametrize(
+    ("policy", "path", "text"),
+    [
+        (LinkPolicy(rate=256_000), "bandwidth.rate", "32000bps"),
+        (LinkPolicy(loss=Ratio.parse("0.01%")), "loss.loss", "0.01"),
+        (LinkPolicy(corrupt=Ratio.parse("7%")), "corrupt.corrupt", "7"),
+        (LinkPolicy(delay=MINUTE, reorder=Ratio.parse("30%")), "delay.latency", "60000000us"),
+        (LinkPolicy(delay=MINUTE, duplicate=Ratio.parse("100%")), "action", "netem"),
+    ],
+)
+def test_a_policy_is_said_in_the_units_of_chaos_mesh(policy: LinkPolicy, path: str, text: str) -> None:
+    """Rates in bytes and shares in bare percents, and nothing is lost on the way."""
+    assert at(action_of(policy), path) == text
+    assert policy_of(action_of(policy)) == policy
+
+
+@in_loop
+async def test_a_lever_of_the_operator_is_told_the_pod(tmp_path: Path) -> None:
+    """Its command runs here, with the name that the member's pod has now."""
+    async with world_in(tmp_path, manifests("Deployment")) as world:
+        file = "${member.namespace}.${member.pod}"
+        lever = {"do": ["touch", file], "undo": ["rm", file], "check": {"command": ["test", "-e", file]}}
+        mesh = world.open(members={"deployment": "etcd", "count": 3}, named_levers={"marked": lever})
+        await mesh.pull(Impose(member="etcd-0", condition=NamedLever(name="marked"), layer="a", lasting=MINUTE))
+        assert (tmp_path / f"mesh.{mesh.scope.pods.last['etcd-0'].name}").exists()
+        await mesh.pull(Lift(member="etcd-0", condition="named-lever", layer="a"))
+        assert not (await mesh.observe())["etcd-0"].conditions

@@ -1,0 +1,127 @@
+"""The ways to a member: the API server's proxy, a port-forward, and the pod's own address."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from pathlib import Path
+
+import pytest
+from kube_world import (
+    MINUTE,
+    World,
+    in_loop,
+    manifests,
+    world_in,
+    written,
+)
+
+from meshkit_chaos.environments.kinds.process.certificates.authority import Validity, issue, new_authority
+from meshkit_chaos.faults import (
+    Kill,
+)
+from meshkit_chaos.measure.loopback import Answer, Request, serving
+from meshkit_chaos.slo import HttpCheck, TcpCheck
+
+URL = "http://${member.host}:2379"
+ADDRESS = "${member.host}:2379"
+ONE = {"statefulset": "etcd", "count": 1}
+ECHO = """
+import http.server, json, ssl, sys
+
+class Echo(http.server.BaseHTTPRequestHandler):
+    def do_GET(self):
+        sent = self.rfile.read(int(self.headers.get("Content-Length", 0))).decode()
+        self.send_response(404 if self.path == "/missing" else 200)
+        self.send_header("Content-Type", "application/json")
+        self.end_headers()
+        self.wfile.write(json.dumps({"path": self.path, "sent": sent, "token": self.headers["Authorization"]}).encode())
+    do_POST = do_PUT = do_GET
+
+server = http.server.ThreadingHTTPServer(("127.0.0.1", int(sys.argv[1])), Echo)
+for folder in sys.argv[2:]:
+    tls = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cafile=folder + "/ca")
+    tls.load_cert_chain(folder + "/cert", folder + "/key")
+    tls.verify_mode = ssl.CERT_REQUIRED
+    server.socket = tls.wrap_socket(server.socket, server_side=True)
+server.serve_forever()
+"""
+
+
+@asynccontextmanager
+async def echoing(folder: Path, *more: str) -> AsyncIterator[World]:
+    service, workload = manifests()
+    workload["spec"]["replicas"] = 1
+    backing = {
+        "version": 1,
+        "name": "echo",
+        "kind": "process",
+        "members": ["echo"],
+        "ports": ["client"],
+        "command": [sys.executable, "-c", ECHO, "${member.port.client}", *more],
+        "ready": {"tcp": {"address": "${member.host}:${member.port.client}"}, "within": "1m"},
+    }
+    async with world_in(folder, [service, workload], processes=written(folder / "echo.yaml", backing)) as world:
+        yield world
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("reach", ["auto", "port-forward"])
+@in_loop
+async def test_each_check_takes_a_way_that_can_carry_it(tmp_path: Path, reach: str) -> None:
+    """The member gets it unchanged, never with the cluster's token; once the member is dead, none holds."""
+    large = "0123456789" * 30_000
+    proxied = [
+        HttpCheck(url=f"{URL}/a%20b?c=d", path="path", equals="/a%20b?c=d"),
+        HttpCheck(url=URL, method="POST", body=large, path="sent", equals=large),
+        HttpCheck(url=f"{URL}/missing", status=(404, 503), path="token", equals="None"),
+    ]
+    forwarded = [
+        HttpCheck(url=URL, headers={"Authorization": "mine"}, path="token", equals="mine"),
+        HttpCheck(url=URL, method="PUT"),
+        TcpCheck(address=ADDRESS, send="GET /text HTTP/1.0\r\n\r\n", expect="/text"),
+        TcpCheck(address=ADDRESS),
+    ]
+    async with echoing(tmp_path) as world:
+        mesh = world.open(members=ONE, reach=reach)
+        for check in proxied + forwarded:
+            world.cluster.server.asked.clear()
+            result = await mesh.check("etcd-0", check, MINUTE)
+            assert result.ok, result.detail[:200]
+            way = "pods/proxy" if check in proxied and reach == "auto" else "pods/portforward"
+            assert {right.resource for right in world.cluster.server.asked if "/" in right.resource} == {way}
+        await mesh.pull(Kill("etcd-0"))
+        for check in proxied + forwarded:
+            assert not (await mesh.check("etcd-0", check, MINUTE)).ok
+
+
+@pytest.mark.slow
+@in_loop
+async def test_mutual_tls_goes_through_a_port_forward(tmp_path: Path) -> None:
+    """From end to end: the member sees our certificate, and its own must bear its host."""
+    valid = Validity(begins=0, ends=2**32)
+    authority = new_authority(valid, "ec")
+    pair = issue(authority, names=["etcd-0.etcd.mesh.svc"], valid=valid, kind="ec")
+    for name, text in {"ca": authority.cert, "cert": pair.cert, "key": pair.key}.items():
+        (tmp_path / name).write_text(text)
+    right = {"members": ONE, "host": "${member.name}.etcd.mesh.svc", "tls": {"ca": "ca", "certificate": "cert", "key": "key"}}
+    async with echoing(tmp_path, str(tmp_path)) as world:
+        for change in ({}, {"host": None}, {"tls": {"ca": "ca"}}):
+            result = await world.open(**right | change).check("etcd-0", HttpCheck(url=f"https://{ADDRESS}"), MINUTE)
+            assert result.ok == (not change), result.detail
+
+
+@in_loop
+async def test_directly_a_member_is_asked_at_the_address_of_its_pod(tmp_path: Path) -> None:
+    """The API server carries nothing then; nor does it for a host that is no member."""
+
+    async def answer(_: Request) -> Answer:
+        return Answer()
+
+    async with serving(answer) as url, world_in(tmp_path) as world:
+        world.pod("etcd-1")["status"]["podIP"] = "127.0.0.1"
+        by_name = HttpCheck(url=url.replace("127.0.0.1", "${member.host}"))
+        assert (await world.open(reach="direct").check("etcd-1", by_name, MINUTE)).ok
+        assert (await world.open().check("etcd-1", HttpCheck(url=url), MINUTE)).ok
+        assert {right.resource for right in world.cluster.server.asked} == {"statefulsets", "pods"}

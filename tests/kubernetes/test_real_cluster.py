@@ -1,0 +1,115 @@
+"""The etcd pack and every lever on the cluster of MESHKIT_CHAOS_TEST_KUBECONFIG, as its administrator. One node will do.
+
+All happens in namespaces that the runs make and delete. MESHKIT_CHAOS_TEST_ETCD_IMAGE and MESHKIT_CHAOS_TEST_HELPER_IMAGE
+name other images, MESHKIT_CHAOS_TEST_HOST_PATH a folder of the one node where there is no storage class. What the cluster is
+rightly said to lack is an expected failure.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import sys
+from pathlib import Path
+
+import pytest
+import yaml
+from kube_world import (
+    EXAMPLE,
+    STEPS,
+    assert_bitten_and_undone,
+    copy_of_pack,
+    document,
+    environment_in,
+    in_loop,
+    manifests,
+    scenarios,
+    scenarios_of_pack,
+    typed,
+    written,
+)
+
+from meshkit_chaos.environments.kinds.kubernetes.client.resources import (
+    Object,
+)
+from meshkit_chaos.faults import (
+    Stop,
+)
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]
+LACKS = r"sch_netem|(Chaos Mesh|metrics-server) is not installed|cannot resize pods|violates PodSecurity"
+OF_THE_PACK = [
+    (file, name) for file in ("chaos-scenarios.yaml", "chaos-scenarios-network.yaml") for name in scenarios_of_pack(file)
+]
+
+
+@pytest.fixture
+def keys(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Object:
+    """Those of the example's deployed etcd, as this cluster can run it."""
+    monkeypatch.setenv("KUBECONFIG", str(Path(os.environ["MESHKIT_CHAOS_TEST_KUBECONFIG"]).absolute()))
+    service, workload = manifests()
+    pod = workload["spec"]["template"]["spec"]
+    pod["containers"][0]["image"] = os.environ.get("MESHKIT_CHAOS_TEST_ETCD_IMAGE", pod["containers"][0]["image"])
+    if folder := os.environ.get("MESHKIT_CHAOS_TEST_HOST_PATH"):
+        del workload["spec"]["volumeClaimTemplates"]
+        pod["volumes"] = [{"name": "data", "hostPath": {"path": folder, "type": "DirectoryOrCreate"}}]
+    (tmp_path / "k8s").mkdir()
+    written(tmp_path / "k8s" / "etcd.json", {"kind": "List", "items": [service, workload]})
+    example = yaml.safe_load((EXAMPLE / "deployed.yaml").read_bytes())
+    helper = {"image": os.environ.get("MESHKIT_CHAOS_TEST_HELPER_IMAGE", example["pause_helper"]["image"])}
+    return example | {"namespace": None, "pause_helper": helper, "lever_timeout": "20s"}
+
+
+async def run_there(folder: Path, *words: str) -> None:
+    code, said = await typed(folder, "run", *words, "--env", "staging.yaml", "--out", "out")
+    sys.stdout.write(said)
+    assert code in {0, 1, 2}, "something was left behind, or the command itself failed"
+    if lack := re.search(LACKS, " ".join(said.split())):
+        pytest.xfail(f"this cluster: {lack[0]}")
+    assert_bitten_and_undone(folder / "out", runs=1)
+
+
+@pytest.mark.parametrize(("file", "name"), OF_THE_PACK)
+@in_loop
+async def test_a_scenario_of_the_pack(tmp_path: Path, keys: Object, file: str, name: str) -> None:
+    """Its faults bite and are undone. Its verdict is printed: whether etcd is quick enough there is not our business."""
+    document(tmp_path, **keys)
+    copy_of_pack(tmp_path, file)
+    await run_there(tmp_path, name, "--file", file)
+
+
+@pytest.mark.parametrize(
+    ("fault", "more"),
+    [
+        *((fault, {}) for fault in ("restart", "cpu-pressure", "memory-pressure")),
+        *((fault, {"stop_by": "eviction"}) for fault in ("stop", "rolling-restart")),
+        ("stop", {"stop_by": "scaling"}),
+        ("rolling-restart", {"reach": "port-forward"}),
+    ],
+    ids=str,
+)
+@in_loop
+async def test_a_lever_that_the_pack_does_not_pull(tmp_path: Path, keys: Object, fault: str, more: Object) -> None:
+    """It bites and is undone."""
+    document(tmp_path, **keys | more)
+    until_measured = [{"wait": "90s"}] if fault == "memory-pressure" else []
+    scenarios(tmp_path, trial=[*until_measured, STEPS[fault]])
+    await run_there(tmp_path)
+
+
+@in_loop
+async def test_a_run_on_a_running_mesh_cleans_up_after_a_dead_one(tmp_path: Path, keys: Object) -> None:
+    """It waits until the Lease has expired, and finds the member back that the other one held down."""
+    dead = environment_in(tmp_path, **keys | {"stop_by": "scaling"})
+    try:
+        await dead.deploy()
+        await dead.pull(Stop("etcd-2"))
+        assert dead.scope.lease._renewing is not None
+        dead.scope.lease._renewing.cancel()
+        document(tmp_path, **keys | {"deploy": None, "namespace": dead.scope.namespace})
+        scenarios(tmp_path, trial=[STEPS["rolling-restart"]])
+        await run_there(tmp_path, "--wait", "2m")
+    finally:
+        left = await dead.teardown()
+        await dead.close()
+    assert not left

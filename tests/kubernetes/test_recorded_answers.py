@@ -1,0 +1,167 @@
+"""Answers of a real Kubernetes 1.36 with Chaos Mesh (without managedFields): the client reads them, the fake gives the same."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from pathlib import Path
+from typing import Any
+
+import httpx2
+import pytest
+from kube_world import (
+    ACCOUNT,
+    in_loop,
+    manifests,
+    world_in,
+)
+
+from meshkit_chaos.clock import SystemClock
+from meshkit_chaos.environments.kinds.kubernetes.client.api import ApiRefusal, KubeApi
+from meshkit_chaos.environments.kinds.kubernetes.client.kubeconfig import ClusterEntry, KubeContext, UserEntry
+from meshkit_chaos.environments.kinds.kubernetes.client.resources import (
+    LEASES,
+    at,
+)
+from meshkit_chaos.environments.kinds.kubernetes.levers.chaos_objects import is_injected, why_not_injected
+from meshkit_chaos.environments.kinds.kubernetes.levers.ending import exit_status
+from meshkit_chaos.environments.kinds.kubernetes.levers.links import layers_of
+from meshkit_chaos.environments.kinds.kubernetes.own_namespace import what_keeps
+from meshkit_chaos.environments.kinds.kubernetes.pods import MemberPod, WorkloadPods
+from meshkit_chaos.environments.kinds.kubernetes.reaching import PodReach, pod_client
+from meshkit_chaos.measure.loopback import Answer, Request, serving
+from meshkit_chaos.scenario.kinds.kubernetes.settings import KubernetesMesh
+
+RECORDED = {path.stem: json.loads(path.read_bytes()) for path in sorted(Path(__file__).with_name("recorded").glob("*.json"))}
+MESH = KubernetesMesh(workload_kind="statefulset", workload="etcd", namespace="default")
+
+
+def body(name: str) -> Any:
+    return RECORDED[name]["body"]
+
+
+@asynccontextmanager
+async def replaying(*names: str) -> AsyncIterator[KubeApi]:
+    """One answer to each request, and all of them must be asked for."""
+    left = list(names)
+
+    async def answer(_: Request) -> Answer:
+        one = RECORDED[left.pop(0)]
+        lines = [step["event"] for step in one["body"]] if isinstance(one["body"], list) else [one["body"]]
+        text = one["body"] if isinstance(one["body"], str) else "".join(f"{json.dumps(line)}\n" for line in lines)
+        return Answer(status=one["status"], body=text.encode(), headers=one["headers"])
+
+    async with serving(answer) as url:
+        api = KubeApi(lambda: KubeContext(name="recorded", cluster=ClusterEntry(server=url), user=UserEntry()), SystemClock())
+        yield api
+        await api.close()
+    assert not left
+
+
+def pods_of(api: KubeApi) -> WorkloadPods:
+    return WorkloadPods(api, MESH, members=("etcd-0", "etcd-1", "etcd-2"), folder=None)
+
+
+@in_loop
+async def test_each_answer_becomes_its_object_or_a_refusal_in_the_servers_words() -> None:
+    """With its status, and with the causes that the message leaves out."""
+    names = [name for name in RECORDED if not name.startswith(("watch", "proxy"))]
+    async with replaying(*names) as api:
+        for name in names:
+            if RECORDED[name]["status"] < 400:
+                assert await api.get("/") == body(name)
+                continue
+            with pytest.raises(ApiRefusal) as refused:
+                await api.get("/")
+            assert refused.value.status == RECORDED[name]["status"]
+            assert all(part["message"] in refused.value.message for part in (body(name), *at(body(name), "details.causes", ())))
+
+
+@in_loop
+async def test_a_crash_is_followed_through_watches_that_fail_first() -> None:
+    """Down with status 137, then another process in the same pod, then ready."""
+    seen: list[MemberPod] = []
+
+    def back(pod: MemberPod | None) -> bool:
+        assert pod is not None
+        seen.append(pod)
+        return len(seen) > 3 and pod.ready
+
+    async with replaying("statefulset", "pods", "watch-410", "pods", "watch-too-large-504", "pods", "watch-crash") as api:
+        await pods_of(api).until("etcd-0", back)
+    assert [(pod.state.up, pod.ready) for pod in seen[2:]] == [(True, True), (False, False), (True, False), (True, True)]
+    assert exit_status(seen[-1], of=seen[3]) == 137
+    assert seen[3].uid == seen[-1].uid
+    assert seen[3].identity != seen[-1].identity
+
+
+@in_loop
+async def test_the_503_of_a_member_is_told_from_that_of_the_proxy() -> None:
+    """One is an answer, the other a connection that failed."""
+    async with replaying("statefulset", "pods", "proxy-503-of-the-member", "proxy-503-of-the-api-server") as api:
+        reach = PodReach(api.connection, MESH, pods=pods_of(api), hosts={"etcd-0": "etcd-0"})
+        async with pod_client(reach, None, Path()) as client:
+            assert (await client.get("http://etcd-0:2379/health")).json()["health"] == "false"
+            with pytest.raises(httpx2.ConnectError, match="connection refused"):
+                await client.get("http://etcd-0:2379/health")
+
+
+def test_what_goes_wrong_is_read_from_real_statuses() -> None:
+    """Of faults, pods and namespaces."""
+    faults = [name for name in RECORDED if "chaos-" in name]
+    assert [name for name in faults if is_injected(body(name))] == ["networkchaos-injected", "podchaos-failure"]
+    assert "sch_netem" in why_not_injected(body("networkchaos-cannot-inject"))
+    assert "selects no pod" in why_not_injected(body("networkchaos-selects-nothing"))
+    assert "CrashLoopBackOff: back-off 20s" in MemberPod(body("pod-crash-loop"), "etcd").trouble
+    assert "finalizer" in what_keeps(body("namespace-stuck"))
+
+
+def test_real_rules_count_only_in_their_own_pod() -> None:
+    """And rules without a fault of ours are not clean."""
+    applied = [body("podnetworkchaos-injected")]
+    sender = MemberPod({"metadata": applied[0]["metadata"]["ownerReferences"][0]}, "etcd")
+    receiver = MemberPod({"metadata": {"uid": "other"}, "status": {"podIP": "198.51.100.76"}}, "etcd")
+    notes = {"meshkit-chaos/member": "a", "meshkit-chaos/layer": "cut", "meshkit-chaos/towards": "b"}
+    faults = [{"metadata": {"name": "cut1", "namespace": "mesh", "annotations": notes}}]
+    assert layers_of("a", {"a": sender, "b": receiver}, faults=faults, applied=applied) == ("cut",)
+    assert "cut" not in layers_of("a", {"a": receiver, "b": receiver}, faults=faults, applied=applied)
+    assert layers_of("a", {"a": sender}, faults=[], applied=applied) == ("NetworkChaos mesh/cut1",)
+    assert layers_of("a", {"a": sender}, faults=[], applied=[body("podnetworkchaos-clean")]) == ()
+
+
+@in_loop
+async def test_the_fake_answers_recorded_requests_as_the_real_one_did(tmp_path: Path) -> None:
+    """With the same status and the same reason."""
+    service, workload = manifests()
+    del workload["spec"]["template"]["spec"]["containers"][0]["resources"]
+    names = (
+        *("lease-create", "lease-exists-409", "lease-conflict-409", "lease-replaced-409", "lease-delete-stale-409"),
+        *(
+            "chaos-404",
+            "pod-404",
+            "pod-422",
+            "podchaos-422",
+            "policy-422",
+            "networkchaos-bad-duration",
+            "networkchaos-bad-loss",
+        ),
+        *("delete-precondition-409", "resize-besteffort", "proxy-503-of-the-api-server", "namespace-create", "rbac-403"),
+        *("evict-201", "evict-429", "scale", "watch-410", "watch-too-large-504", "webhook-down-500"),
+    )
+    async with world_in(tmp_path, [service, workload], watch_errors=[410, 504]) as world:
+        connection = world.open().scope.api.connection
+        for name in names:
+            world.cluster.behaviour.least_ready = 3 if name == "evict-429" else 0
+            world.cluster.behaviour.chaos_mesh = "webhook down" if name == "webhook-down-500" else "works"
+            asked = json.loads(json.dumps(RECORDED[name]["request"]).replace("default", "mesh"))
+            headers = {"Impersonate-User": ACCOUNT} if name == "rbac-403" else {}
+            content = json.dumps(asked["body"]).encode() if asked["body"] else b""
+            answer = await connection.send(asked["method"], asked["path"], headers=headers, content=content)
+            given = json.loads(await answer.aread())
+            assert answer.status_code == RECORDED[name]["status"], name
+            assert all(at(given, key) == at(body(name), key) for key in ("kind", "reason", "object.code", "object.reason")), (
+                name
+            )
+        with pytest.raises(ApiRefusal, match=r"\(422\).*'holder' was unexpected"):
+            await world.open().scope.api.create(LEASES.path("mesh"), LEASES.new({"name": "a"}, spec={"holder": "me"}))

@@ -1,0 +1,165 @@
+"""The command itself against the fake cluster, whose pods are real etcd members in networks of their own."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import random
+import re
+import signal
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+import yaml
+from kube_world import (
+    ACCOUNT,
+    DEPLOYED,
+    EXAMPLE,
+    PACK,
+    ROOT,
+    STEPS,
+    World,
+    assert_bitten_and_undone,
+    copy_of_pack,
+    document,
+    in_loop,
+    plan_of,
+    scenarios,
+    scenarios_of_pack,
+    started,
+    typed,
+    world_in,
+)
+
+from meshkit_chaos.environments.kinds.kubernetes.client.resources import (
+    Object,
+)
+from meshkit_chaos.environments.kinds.kubernetes.fake.admission import check_schema
+from meshkit_chaos.environments.kinds.kubernetes.lease import LASTING_S
+from meshkit_chaos.errors import EnvironmentBusy
+from meshkit_chaos.journal import events as ev
+from meshkit_chaos.journal.store import JOURNAL, read_lines
+
+pytestmark = [pytest.mark.slow, pytest.mark.lab]
+WHOLE_PACK = os.environ.get("MESHKIT_CHAOS_PACKS") == "all"
+KILLS = int(os.environ.get("MESHKIT_CHAOS_KUBERNETES_KILLS", "12"))
+ETCD = PACK / "etcd-network.yaml"
+
+
+@pytest.mark.parametrize(
+    ("file", "quickest"), [("chaos-scenarios.yaml", "leader-killed"), ("chaos-scenarios-network.yaml", "leader-isolated")]
+)
+@in_loop
+async def test_the_etcd_pack_runs_with_the_printed_roles(tmp_path: Path, file: str, quickest: str) -> None:
+    """Each fault bites and is undone. Nothing is left."""
+    copy_of_pack(tmp_path, file)
+    chosen = scenarios_of_pack(file) if WHOLE_PACK else [quickest]
+    asked = (*chosen, "--file", file, "--env", EXAMPLE / "running.yaml")
+    async with world_in(tmp_path, processes=ETCD) as world:
+        await world.cluster.apply(yaml.safe_load_all((await typed(tmp_path, "env", "rbac", *asked))[1]), "mesh")
+        _, said = await typed(tmp_path, "run", *asked, "--out", "out", KUBECONFIG=world.cluster.kubeconfig(ACCOUNT))
+        assert not await world.cluster.left_behind(), said
+    assert_bitten_and_undone(tmp_path / "out", runs=len(chosen))
+
+
+@in_loop
+async def test_a_deployed_mesh_leaves_only_its_logs(tmp_path: Path) -> None:
+    """With the roles that were printed for it."""
+    document(tmp_path, **DEPLOYED)
+    scenarios(tmp_path, trial=[STEPS["rolling-restart"]])
+    async with world_in(tmp_path, [], processes=ETCD) as world:
+        _, roles = await typed(tmp_path, "env", "rbac", "--account", "mesh:meshkit-chaos")
+        await world.cluster.apply(yaml.safe_load_all(roles), "mesh")
+        code, said = await typed(tmp_path, "run", "--out", "out", KUBECONFIG=world.cluster.kubeconfig(ACCOUNT))
+        assert (code, await world.cluster.left_behind()) == (0, []), said
+    assert sorted(os.listdir(tmp_path / "out/runs/trial/001/logs/etcd-2")) == ["container.log", "events.log"]  # noqa: PTH208  # only names
+
+
+@in_loop
+async def test_the_job_waits_for_the_lease_and_its_log_carries_the_result_home(tmp_path: Path) -> None:
+    """Its script as it stands in the manifest, and the line of the manual that reads its log."""
+    job = yaml.safe_load((EXAMPLE / "job" / "job.yaml").read_bytes())
+    check_schema(job)
+    document(tmp_path).rename(tmp_path / "running.yaml")
+    scenarios(tmp_path, trial=[STEPS["restart"]])
+    env = os.environ | {"CLUSTER": "eu-1", "DOCUMENTS": str(tmp_path), "PATH": f"{Path(sys.executable).parent}:{os.defpath}"}
+    env.pop("MESHKIT_CHAOS_HISTORY", None)
+    async with world_in(tmp_path, processes=ETCD) as world:
+        other = world.open()
+        await other.quiesce()
+        command = job["spec"]["template"]["spec"]["containers"][0]["command"]
+        pod = await asyncio.create_subprocess_exec(
+            *command, cwd=tmp_path, env=env, stdout=subprocess.PIPE, stderr=subprocess.STDOUT
+        )
+        assert pod.stdout is not None
+        await pod.stdout.readuntil(b"namespace mesh is held by")
+        await other.close()
+        log, _ = await pod.communicate()
+        assert pod.returncode == 0, log.decode()
+    (home := tmp_path / "home").mkdir()
+    (line,) = re.findall(r"logs job/meshkit-chaos \| (.*)", (ROOT / "docs" / "kubernetes.md").read_text())
+    await asyncio.to_thread(subprocess.run, ["sh", "-c", line], input=log, cwd=home, env=env, check=True)
+    assert "eu-1" in (await typed(home, "history", "list", "--format", "json"))[1]
+
+
+def events_in(out: Path) -> list[ev.AnyEvent]:
+    journal = out / "runs" / "trial" / "001" / JOURNAL
+    return [entry.event for entry in read_lines(journal.read_bytes())[0]] if journal.exists() else []
+
+
+async def kill_a_runner(world: World, out: Path, *, seed: int, with_watchdog: bool) -> None:
+    """At a seeded moment after it announced its fault: while that is injected, held or undone."""
+    runner = await started(world.folder, "run", "--out", out, MESHKIT_CHAOS_STATE=out.with_suffix(".state"))
+    while not any(isinstance(event, ev.FaultIntended) for event in events_in(out)):
+        assert runner.returncode is None, (world.folder / "said.txt").read_text()
+        await asyncio.sleep(0.02)
+    await asyncio.sleep(3 * random.Random(seed).random() ** 2)
+    runner.send_signal(signal.SIGSTOP)  # or it would undo when it sees its watchdog die
+    if with_watchdog:
+        os.kill(next(event.pid for event in events_in(out) if isinstance(event, ev.WatchdogStarted)), signal.SIGKILL)
+    runner.kill()
+    await runner.wait()
+
+
+@in_loop
+async def test_nothing_is_left_of_runners_that_were_killed_with_their_watchdogs(tmp_path: Path) -> None:
+    """Somebody who knows nothing of them is kept out until the Lease expires, and then finds the mesh as it was."""
+    faults = ("kill", "partition", "pause", "cpu-pressure", "stop", "latency", "rolling-restart")
+    async with world_in(tmp_path, processes=ETCD) as world:
+        resources = world.pod("etcd-2")["spec"]["containers"][0]["resources"]
+        for seed in range(KILLS):
+            successor = world.open(stop_by="scaling" if seed % 2 else "eviction")
+            plan = plan_of(successor.state.description, faults[seed % len(faults)])
+            await kill_a_runner(world, tmp_path / f"out-{seed}", seed=seed, with_watchdog=True)
+            with pytest.raises(EnvironmentBusy):
+                await successor.claim(plan)
+            world.cluster.behaviour.ahead_s += LASTING_S + 2
+            await successor.claim(plan)
+            await successor.close()
+            await world.until_only()
+            assert world.pod("etcd-2")["spec"]["containers"][0]["resources"] == resources
+
+
+@pytest.mark.parametrize("keys", [{}, DEPLOYED], ids=["running", "deployed"])
+@in_loop
+async def test_the_watchdog_of_a_killed_runner_leaves_nothing(tmp_path: Path, keys: Object) -> None:
+    """Although the fault's own duration is far from over."""
+    document(tmp_path, **keys)
+    scenarios(tmp_path, trial=[STEPS["kill"] | {"hold": "5m"}])
+    async with world_in(tmp_path, [] if keys else None, processes=ETCD) as world:
+        await kill_a_runner(world, tmp_path / "out", seed=0, with_watchdog=False)
+        await world.until_only()
+        ends = (ev.TeardownDone(left=()), ev.EnvironmentVerified(clean=True, differences=()))
+        async with asyncio.timeout(60):
+            await world.cluster.objects.until(lambda: any(end in events_in(tmp_path / "out") for end in ends))
+
+
+def test_other_kinds_import_nothing_of_it() -> None:
+    """Not when they plan, and not for ``env``."""
+    for words in (["plan"], ["env", "status"]):
+        argv = [sys.executable, "-v", "-m", "meshkit_chaos", *words]
+        imported = subprocess.run(argv, cwd=PACK, capture_output=True, text=True, check=True).stderr
+        assert "import 'meshkit_chaos.environments.kinds.driver'" in imported
+        assert not re.findall(r"import '\S*(?:kubernetes|wsproto)", imported)
