@@ -19,6 +19,7 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
+from contract import remembering
 from jsonschema import Draft6Validator, Draft7Validator
 
 CONTRACTS = Path(__file__).parent / "contracts"
@@ -101,12 +102,12 @@ def units(text: str) -> int:
 
 @cache
 def _slack() -> Draft7Validator:
-    return Draft7Validator(json.loads((CONTRACTS / "slack_blocks.json").read_text(encoding="utf-8")))
+    return remembering(Draft7Validator, "slack_blocks.json")
 
 
 @cache
 def _teams() -> Draft6Validator:
-    return Draft6Validator(json.loads((CONTRACTS / "adaptive_card.json").read_text(encoding="utf-8")))
+    return remembering(Draft6Validator, "adaptive_card.json")
 
 
 def _said(error: Any) -> str:

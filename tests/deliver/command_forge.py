@@ -6,6 +6,8 @@ it ended.
 
 from __future__ import annotations
 
+import gc
+import importlib
 import json
 import os
 import sys
@@ -15,11 +17,16 @@ from meshkit_chaos.cli import app, notify_sending
 from meshkit_chaos.deliver import claiming, worker
 from meshkit_chaos.deliver.channels.github import tracker
 from meshkit_chaos.history import places
+from meshkit_chaos.measure.access import tls_context
 
 IMPORTED = (notify_sending, claiming, tracker, worker, places)
 
 
 def main() -> None:
+    for name in ("meshkit_chaos.deliver.load", "meshkit_chaos.deliver.ingesting", "sqlalchemy.dialects.sqlite"):
+        importlib.import_module(name)
+    tls_context(None, Path(), of="all of them")
+    gc.freeze()
     for line in sys.stdin:
         child = os.fork()
         if child == 0:

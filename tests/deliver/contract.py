@@ -11,11 +11,11 @@ import json
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from functools import cached_property
+from functools import cache, cached_property
 from pathlib import Path
 from typing import Any
 
-from jsonschema import Draft202012Validator
+from jsonschema import Draft4Validator, Draft202012Validator, validators
 
 HERE = Path(__file__).parent / "contracts"
 Operation = tuple[str, str]
@@ -130,6 +130,25 @@ def _plain(schema: Any) -> Any:
     return found
 
 
+def remembering(kind: Any, file: str) -> Any:
+    """A validator of a schema beside the tests. A part that met a definition once is not checked against it again."""
+    met: set[tuple[str, str]] = set()
+
+    def reference(validator: Any, name: str, part: object, schema: object) -> Iterator[Any]:
+        if (name, repr(part)) not in met:
+            errors = list(kind.VALIDATORS["$ref"](validator, name, part, schema))
+            if not errors:
+                met.add((name, repr(part)))
+            yield from errors
+
+    schema = json.loads((HERE / file).read_text(encoding="utf-8"))
+    del schema["$schema"]  # it would choose the plain validator again
+    return validators.extend(kind, {"$ref": reference})(schema)
+
+
+ADF = remembering(Draft4Validator, "adf.json")
+
+
 @dataclass(frozen=True)
 class Contract:
     """``document``: the extract, or the whole description."""
@@ -138,6 +157,7 @@ class Contract:
     _validators: dict[str, Draft202012Validator] = field(default_factory=dict)
 
     @classmethod
+    @cache
     def kept(cls, name: str) -> Contract:
         """The extract that is kept beside the tests."""
         return cls(json.loads((HERE / f"{name}.json").read_text(encoding="utf-8")))

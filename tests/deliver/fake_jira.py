@@ -22,7 +22,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from contract import HERE, Contract
+from contract import ADF, Contract
 from jsonschema import Draft4Validator
 
 from meshkit_chaos.clock import iso
@@ -87,9 +87,7 @@ class FakeJira:
     wrong: list[str] = field(default_factory=list)
     asked: list[str] = field(default_factory=list)
     contract: Contract = field(default_factory=lambda: Contract.kept("jira"))
-    documents: Draft4Validator = field(
-        default_factory=lambda: Draft4Validator(json.loads((HERE / "adf.json").read_text(encoding="utf-8")))
-    )
+    documents: Draft4Validator = field(default_factory=lambda: ADF)
 
     async def __call__(self, request: Request) -> Answer:
         if request.path == "/_fake/state":

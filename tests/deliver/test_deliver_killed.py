@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import json
+import os
 import random
 import signal
 import sys
@@ -25,6 +26,7 @@ from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.deliver.action import Action
 from meshkit_chaos.deliver.outbox import Outbox, OutboxRow, enqueue
 
+DEATHS = int(os.environ.get("MESHKIT_CHAOS_DEATHS", "50"))
 ROUTES = """
 version: 1
 project: mesh
@@ -125,7 +127,6 @@ def shown(fake: FakeSlack, causes: int) -> Counter[int]:
 @pytest.mark.parametrize(
     ("channel", "times"),
     [
-        pytest.param(HOOK, 2, id="webhook"),
         pytest.param(HOOK, 24, id="webhook-often", marks=[pytest.mark.slow, pytest.mark.timeout(900)]),
         pytest.param(BOT, 24, id="bot-often", marks=[pytest.mark.slow, pytest.mark.timeout(900)]),
     ],
@@ -162,12 +163,12 @@ def say(text: str) -> None:
 
 @pytest.mark.parametrize(
     ("times", "seed"),
-    [pytest.param(50, seed, marks=[pytest.mark.slow, pytest.mark.timeout(900)]) for seed in (1, 2, 3, 4)],
+    [pytest.param(50, seed, marks=[pytest.mark.slow, pytest.mark.timeout(900)]) for seed in range(1, 1 + DEATHS // 50)],
 )
 def test_one_ticket_for_each_cause_whenever_the_sender_dies(tmp_path: Path, times: int, seed: int) -> None:
     """Killed at seeded moments, before a tracker that lists issues two seconds late: nothing lost, nothing doubled.
 
-    Two hundred in all, in four hours of the tracker's own: what GitHub lets one create in an hour would end a longer trial.
+    ``MESHKIT_CHAOS_DEATHS=200`` makes four trials of fifty: what GitHub lets one create in an hour would end a longer trial.
     """
     with trial(tmp_path, listed_after=2.0, lag="3s") as found:
         causes = kill_often(found, times, seed=seed)

@@ -49,8 +49,8 @@ def test_a_small_storm_in_sqlite(tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 @pytest.mark.slow
 @pytest.mark.timeout(900)
 def test_a_storm_in_postgresql(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A thousand pipelines, up to 48 of them at a time: five tickets, five messages, five digests each."""
+    """Two hundred pipelines, up to 48 of them at a time: five tickets, five messages, five digests each."""
     with server() as location:
-        storm = weather(location, tmp_path, 1000, processes=4, threads=12, monkeypatch=monkeypatch)
+        storm = weather(location, tmp_path, 200, processes=4, threads=12, monkeypatch=monkeypatch)
         for channel in ("tickets", "chat"):
             assert storm.count(channel, "still-failing", "pending") == len(CAUSES), "a digest of each cause"

@@ -434,6 +434,7 @@ def test_a_server_that_is_not_reached_gets_the_ticket_later(tmp_path: Path) -> N
             assert TOKEN not in str(outcome)
 
 
+@pytest.mark.slow
 def test_the_fake_is_a_server_of_its_own(tmp_path: Path) -> None:
     """Started as a process it serves the same, and shows what it holds and what was wrong."""
     program = Path(__file__).parent / "fake_github.py"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import signal
+import threading
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -13,10 +14,11 @@ from pathlib import Path
 import pytest
 from command_lines import Ended, command, write_documents
 from fake_github import FakeGitHub
+from history_builder import evidence_of, written
 from served import Faulty, served
-from virtual_runs import document, invoke, scenario_text
+from virtual_runs import document, scenario_text
 
-from meshkit_chaos.measure.loopback import Answer
+from meshkit_chaos.measure.loopback import Answer, Request
 
 TOKEN = "ghp_hunter2hunter2hunter2"
 FAILING = document(scenario_text(objectives="[{converge: one-leader, within: 500ms}]"))
@@ -47,8 +49,8 @@ class Place:
         place = () if what in ("test", "lint") else ("--history", self.folder / "history")
         return command("notify", what, *arguments, *more, *place)
 
-    def results(self, text: str | None = None, *, name: str = "out") -> Path:
-        return invoke(self.folder / name, text).out
+    def results(self, text: str | None = None) -> Path:
+        return written(evidence_of(text), self.folder / "out")
 
 
 @pytest.fixture
@@ -223,22 +225,21 @@ def test_what_was_told_travels_to_the_next_job(place: Place) -> None:
 
 
 def test_it_can_be_stopped(place: Place) -> None:
-    """SIGTERM, as a CI that gives up on a job sends it: nothing new is begun, the row waits, and the process ends with 2 at
+    """SIGTERM, as a CI that gives up on a job sends it: nothing new is begun, the row waits, and the command ends with 2 at
     once.
     """
-    place.door.faults[:] = [Answer(status=503)] * 1000
-    out = place.results(FAILING)
-    arguments = ("notify", "send", out, "--routes", place.folder / "routes.yaml", "--history", place.folder / "history")
-    process = subprocess.Popen(
-        [sys.executable, "-m", "meshkit_chaos", *map(str, arguments), "--wait", "10m"], stderr=subprocess.PIPE, text=True
-    )
-    assert process.stderr is not None
-    said = [next(line for line in process.stderr if "not yet" in line)]
-    process.send_signal(signal.SIGTERM)
-    said += process.stderr.readlines()
-    assert process.wait(30) == 2
-    process.stderr.close()
-    assert any("stopping" in line for line in said)
+
+    async def give_up(_: Request) -> Answer:
+        signal.pthread_kill(threading.main_thread().ident, signal.SIGTERM)
+        return Answer(status=503, headers={"Retry-After": "300"})
+
+    place.door.handler = give_up
+    usual = signal.signal(signal.SIGTERM, lambda *_: pytest.fail("the command does not handle it"))
+    try:
+        ended = place.notify("send", place.results(FAILING), "--wait", "10m")
+    finally:
+        signal.signal(signal.SIGTERM, usual)
+    assert (ended.code, "stopping" in ended.err) == (2, True)
     (row,) = place.notify("status", "--format", "json", routes=False).data
     assert (row["state"], row["error"] != "") == ("pending", True)
     assert list((place.folder / "history" / "artifacts" / "deliveries").rglob("*.json")), "and its record is kept"

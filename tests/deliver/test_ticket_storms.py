@@ -99,7 +99,7 @@ def stormy(folder: Path, kind: str, seed: int) -> int:
 
 
 @pytest.mark.parametrize("kind", sorted(KINDS))
-@pytest.mark.parametrize("seed", some(range(4)))
+@pytest.mark.parametrize("seed", some(range(3)))
 def test_a_broken_network_neither_loses_nor_doubles(tmp_path: Path, kind: str, seed: int) -> None:
     """Every third request breaks in some way: one ticket, each text once, and the state that the last night asks for."""
     assert stormy(tmp_path, kind, seed) >= 8

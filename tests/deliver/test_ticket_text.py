@@ -7,10 +7,9 @@ import re
 from collections.abc import Iterator
 
 import pytest
-from contract import HERE
+from contract import ADF
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
-from jsonschema import Draft4Validator
 from markdown_it import MarkdownIt
 from markdown_it.token import Token
 from msgspec import structs
@@ -38,7 +37,6 @@ from thoroughness import examples
 OWNED = Owned(name="mesh-team", assignee="octocat", mention="octocat")
 OPEN = Shown(reference="12", order=12, open=True, url="https://github.example/acme/mesh/issues/12")
 CLOSED = structs.replace(OPEN, open=False, closed_at=START - 3 * DAY)
-ADF = Draft4Validator(json.loads((HERE / "adf.json").read_text(encoding="utf-8")))
 
 
 def texts() -> dict[str, tuple[TextBlock, ...]]:

@@ -42,9 +42,9 @@ def outbox(folder: Path, clock: World) -> Iterator[Outbox]:
         yield box
 
 
-def drain(box: Outbox, sender: Sender, clock: World) -> None:
+def drain(box: Outbox, sender: Sender, clock: World, *, attempts: int = 20) -> None:
     """Step until nothing is left to do, time passing as fast as it may."""
-    going = Going(patience=Patience(attempts=20, lease=MINUTE), chance=lambda: 1.0, hide=str)
+    going = Going(patience=Patience(attempts=attempts, lease=MINUTE), chance=lambda: 1.0, hide=str)
     courier = Courier("here", sender, box, going=going, watching=Heard())
     for _ in range(200):
         match courier.step():
@@ -74,7 +74,7 @@ def test_trap_30_a_channel_that_is_not_there_is_visible(kind: Kind, tmp_path: Pa
     """Nobody listens: it is given up in the end, and stands among what was not delivered."""
     clock = World()
     with outbox(tmp_path / "h", clock) as box:
-        drain(box, opened(*settings(kind, closed_address()), tmp_path), clock)
+        drain(box, opened(*settings(kind, closed_address()), tmp_path), clock, attempts=3)
         (row,) = box.entries(keys=(TOLD.key,))
         assert row.delivery.state == "dead"
         assert "cannot connect" in row.delivery.error

@@ -5,10 +5,13 @@ from __future__ import annotations
 import contextlib
 import json
 import os
+import select
 import shutil
 import socket
+import socketserver
 import subprocess
 import sys
+import threading
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -69,6 +72,27 @@ def server(folder: Path) -> Iterator[str]:
                 left.unlink(missing_ok=True)
             for left in Path("/tmp").glob(f"seaweedfs-*-{port + 10_000}.sock"):
                 left.unlink(missing_ok=True)
+
+
+@contextlib.contextmanager
+def relayed(address: str, *, away: threading.Event) -> Iterator[str]:
+    """Another address of that server. While ``away`` is set, every connection to it breaks, those under way too."""
+
+    def relay(client: socket.socket, *_: object) -> None:
+        with contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", int(address.rpartition(":")[2]))) as store:
+            while True:
+                ready = select.select([client, store], [], [])[0][0]
+                if away.is_set() or not (data := ready.recv(2**16)):
+                    return
+                (store if ready is client else client).sendall(data)
+
+    with socketserver.ThreadingTCPServer(("127.0.0.1", 0), relay) as door:
+        door.daemon_threads = True
+        threading.Thread(target=door.serve_forever).start()
+        try:
+            yield f"http://127.0.0.1:{door.server_address[1]}"
+        finally:
+            door.shutdown()
 
 
 def variables(address: str) -> dict[str, str]:

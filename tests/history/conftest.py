@@ -1,4 +1,4 @@
-"""Whole runs are built by the tests of the run."""
+"""Whole runs are built by the tests of the run; trackers and chats are those of the tests of delivery."""
 
 from __future__ import annotations
 
@@ -7,7 +7,8 @@ import subprocess
 import sys
 from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).parents[1] / "run"))
+for room in ("run", "deliver"):
+    sys.path.insert(0, str(Path(__file__).parents[1] / room))
 
 
 def _has_first_version() -> bool:

@@ -9,6 +9,7 @@ import shutil
 import signal
 import subprocess
 import tempfile
+import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -43,6 +44,25 @@ def server(**settings: object) -> Iterator[str]:
             yield url
     finally:
         shutil.rmtree(folder, ignore_errors=True)
+
+
+def crash(url: str) -> None:
+    """Stop that server at once, without a checkpoint."""
+    pid = Path(url.rpartition("=")[2], "data/postmaster.pid")
+    os.kill(int(pid.read_text().partition("\n")[0]), signal.SIGQUIT)
+    while pid.exists():
+        time.sleep(0.05)
+
+
+@contextlib.contextmanager
+def started_again(url: str) -> Iterator[None]:
+    """After a crash it runs again, for as long as the block lasts."""
+    where, folder = programs(), Path(url.rpartition("=")[2])
+    assert where is not None, "its server ran"
+    user = pwd.getpwuid(folder.stat().st_uid)
+    as_user = {"user": user.pw_name, "group": user.pw_gid, "extra_groups": []} if os.getuid() == 0 else {}
+    with _answering(where, folder / "data", folder, environment={"LC_ALL": "C"}, as_user=as_user):
+        yield
 
 
 @contextlib.contextmanager
@@ -100,7 +120,7 @@ def caught_up(url: str, copy: str) -> None:
 
 def wait_until_ready(where: Path, folder: Path) -> None:
     """pg_isready asks again by itself until the server answers."""
-    for _ in range(30):
+    for _ in range(300):
         asked = [where / "pg_isready", "--host", folder, "--timeout", "1"]
         if subprocess.run(asked, capture_output=True, check=False).returncode == 0:
             return

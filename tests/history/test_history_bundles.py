@@ -125,7 +125,7 @@ def test_a_bomb_is_refused_before_it_unfolds(monkeypatch: pytest.MonkeyPatch) ->
     """Trap 26: a small file that unpacks to more than the limit is refused at the limit."""
     monkeypatch.setattr(bundles, "LARGEST", 2**20)
     monkeypatch.setattr(bundles, "MOST_FILES", 10)
-    tar = tar_of((LOG, bytes(2**26), as_it_is))
+    tar = tar_of((LOG, bytes(2**22), as_it_is))
     with pytest.raises(HistoryProblem, match="holds more than 1048576 bytes"):
         unpack(*named(tar))
 

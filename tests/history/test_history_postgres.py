@@ -10,6 +10,7 @@ import pytest
 import sqlalchemy as sa
 from crowd_laws import killed_writers_leave_nothing_half, nothing_lost_nothing_doubled, one_holder_at_a_time
 from history_builder import RENAMED, START, crashed, everything, evidence_of, opened, variant, written
+from msgspec import structs
 from postgres_server import server
 from test_history_database import differences
 from test_history_reading import SCENARIOS
@@ -23,6 +24,8 @@ from meshkit_chaos.history.database import open_postgres
 from meshkit_chaos.history.marking import Mark
 from meshkit_chaos.history.model import Ask
 from meshkit_chaos.history.places import open_place
+from meshkit_chaos.history.pruning import carry_out
+from meshkit_chaos.history.retention import Fate
 
 pytestmark = pytest.mark.slow
 
@@ -152,3 +155,14 @@ def test_users_with_few_rights_go_on_with_an_index_of_an_older_version(location:
         connection.exec_driver_sql("DROP OWNED BY few")
         connection.exec_driver_sql("DROP ROLE few")
     own.close()
+
+
+def test_more_are_pruned_at_once_than_the_server_has_locks(tmp_path: Path) -> None:
+    """With PostgreSQL's usual settings that is a few months of two hundred clusters; this server has room for fewer."""
+    small = server(max_connections=10, max_locks_per_transaction=10)
+    with small as url, open_place(url, SystemClock(), artifacts=str(tmp_path / "artifacts")) as history:
+        history.add(written(evidence_of(), tmp_path / "out"))
+        (known,) = history.invocations()
+        names = {known.invocation, *map(str, range(2000))}
+        carry_out(history, (Fate(invocation=structs.replace(known, invocation=name), kept="") for name in names))
+        assert (history.invocations(), history.pruned()) == ((), names)

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import subprocess
-import sys
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
+from command_lines import command
 from history_builder import SECOND, START, crashed, everything, evidence_of, opened, variant, written
 
 from meshkit_chaos.errors import HistoryProblem, UsageError
@@ -244,19 +245,12 @@ def test_a_link_inside_a_store_leads_nowhere(tmp_path: Path) -> None:
 
 
 def test_a_push_needs_nothing_but_the_command(tmp_path: Path, remote: str) -> None:
-    """The shipped command does it in a process of its own, from a folder that is no repository."""
+    """The command does it from a folder that is no repository."""
     filled(tmp_path / "here", 1)
-    arguments = ["history", "push", remote, "--history", str(tmp_path / "here")]
-    done = subprocess.run(
-        [sys.executable, "-m", "meshkit_chaos", *arguments],
-        capture_output=True,
-        text=True,
-        cwd=tmp_path,
-        check=False,
-        timeout=300,
-    )
-    assert (done.returncode, done.stderr) == (0, "")
-    assert done.stdout.startswith("1 invocation and 0 marks pushed to git:")
+    with contextlib.chdir(tmp_path):
+        done = command("history", "push", remote, "--history", "here")
+    assert (done.code, done.err) == (0, "")
+    assert done.out.startswith("1 invocation and 0 marks pushed to git:")
 
 
 def test_a_checkout_of_another_user_is_told_as_that(tmp_path: Path, remote: str, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -8,12 +8,17 @@ import subprocess
 import sys
 import tarfile
 from collections.abc import Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
 from crowd import writer
+from fake_github import FakeGitHub
+from fake_slack import FakeSlack
 from history_builder import RENAMED, SPREAD, crashed, everything, evidence_of, variant, written
+from pipeline_storm import CAUSES, ROUTES, TOKENS, prepare
 from postgres_server import server
+from served import served
 
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.history.checking import verify
@@ -53,8 +58,9 @@ def said_by(source: Path, folder: Path, location: str, *arguments: str) -> str:
     """What a command of that version prints."""
     given = ["--history", location, "--artifacts", str(folder / "artifacts")]
     done = subprocess.run(
-        [sys.executable, "-m", "meshkit_chaos", "history", *arguments, *given],
-        env={**os.environ, "PYTHONPATH": str(source)}, cwd=folder, capture_output=True, text=True, check=False, timeout=300,
+        [sys.executable, "-m", "meshkit_chaos", *arguments, *given],
+        env={**os.environ, **TOKENS, "PYTHONPATH": str(source)}, cwd=folder,
+        capture_output=True, text=True, check=False, timeout=300,
     )  # fmt: skip
     assert done.returncode == 0, done.stdout + done.stderr
     return done.stdout
@@ -73,16 +79,16 @@ def test_the_first_release_and_this_one_write_one_index(location: str, tmp_path:
     """Each sees what the other wrote. Only this one knows former names, and when runs struck."""
     states = [variant(evidence_of(RENAMED if number < 8 else SPREAD), number) for number in range(12)]
     outs = [written(state, tmp_path / "outs" / f"{number:02d}") for number, state in enumerate(states)]
-    said_by(first, tmp_path, location, "import", str(outs[0]))
+    said_by(first, tmp_path, location, "history", "import", str(outs[0]))
     both_write(location, tmp_path, first, outs[1:])
     with open_place(location, SystemClock(), artifacts=str(tmp_path / "artifacts")) as history:
         known = {one.invocation: one.was for one in everything(history)}
         assert sorted(known.values()) == [""] * 9 + ["leader-crashed"] * 3
         assert sorted(windows_of([one]) for one in everything(history)) == [(0,)] * 10 + [(10**10,)] * 2
-        told = said_by(first, tmp_path, location, "list", "--format", "json")
+        told = said_by(first, tmp_path, location, "history", "list", "--format", "json")
         assert all(name in told for name in known)
         assert verify(history).problems == ()
-    said_by(first, tmp_path, location, "verify")
+    said_by(first, tmp_path, location, "history", "verify")
 
 
 def test_what_one_version_writes_anew_or_throws_away_holds_for_the_other(location: str, tmp_path: Path, first: Path) -> None:
@@ -92,13 +98,28 @@ def test_what_one_version_writes_anew_or_throws_away_holds_for_the_other(locatio
     rules = ("--keep", "0s", "--keep-failing", "0s", "--keep-last", "0", "--yes")
     with open_place(location, SystemClock(), artifacts=str(tmp_path / "artifacts"), make=True) as history:
         history.add(before)
-        said_by(first, tmp_path, location, "import", str(after))
+        said_by(first, tmp_path, location, "history", "import", str(after))
         assert [(one.verdict, one.was) for one in everything(history)] == [("fail", "leader-crashed")]
-        said_by(first, tmp_path, location, "prune", *rules)
+        said_by(first, tmp_path, location, "history", "prune", *rules)
         assert (everything(history), history.pruned_failures()) == ((), ())
         history.add(after)
         assert [one.was for one in everything(history)] == ["leader-crashed"]
-        said_by(ROOT / "src", tmp_path, location, "prune", *rules)
+        said_by(ROOT / "src", tmp_path, location, "history", "prune", *rules)
         assert [one.verdict for one in history.pruned_failures()] == ["fail"]
-        said_by(first, tmp_path, location, "import", str(after))
+        said_by(first, tmp_path, location, "history", "import", str(after))
         assert history.pruned_failures() == ()
+
+
+def test_both_versions_tell_of_the_same_causes_once(location: str, tmp_path: Path, first: Path) -> None:
+    """They decide and send at the same time, from one outbox."""
+    outs = [str(out) for out in prepare(tmp_path / "outs", 6 * len(CAUSES))]
+    tracker, chat = FakeGitHub(token=TOKENS["TRACKER_TOKEN"]), FakeSlack(token=TOKENS["CHAT_TOKEN"])
+    said_by(first, tmp_path, location, "history", "import", outs[0])
+    with served(tracker) as tracker_url, served(chat) as chat_url, ThreadPoolExecutor() as pool:
+        (tmp_path / "chaos-notify.yaml").write_text(ROUTES.format(tracker=tracker_url, chat=chat_url))
+        older = pool.submit(said_by, first, tmp_path, location, "notify", "send", *outs[0::2])
+        said_by(ROOT / "src", tmp_path, location, "notify", "send", *outs[1::2])
+        older.result()
+    assert (len(tracker.issues), len(chat.messages)) == (len(CAUSES), len(CAUSES))
+    with open_place(location, SystemClock(), artifacts=str(tmp_path / "artifacts")) as history:
+        assert (len(history.invocations()), verify(history).problems) == (len(outs), ())

@@ -19,7 +19,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-import yaml
+from shipped import parsed
 
 _PARAMETER = re.compile(r"\$\{\{ parameters\.(\w+) \}\}")
 _WRAPPED = re.compile(r"\$\{\{ if (eq|ne)\(trim\(parameters\.(\w+)\), ''\) \}\}")
@@ -73,7 +73,7 @@ class Agent:
         ``again``: what came of the last run, of which only the failed jobs are run once more, and all behind them.
         """
         text = (self.repository / "azure-pipelines" / name).read_text(encoding="utf-8")
-        pipeline = yaml.safe_load(text)
+        pipeline = parsed(text)
         values = self._values(pipeline, parameters or {})
         self.variables |= {key: self._variables(value) for key, value in pipeline.get("variables", {}).items()}
         self.attempt = self.attempt + 1 if again else 1
@@ -151,7 +151,7 @@ class Agent:
             if "template" not in item:
                 found.append(item)
                 continue
-            template = yaml.safe_load((self.repository / "azure-pipelines" / item["template"]).read_text(encoding="utf-8"))
+            template = parsed((self.repository / "azure-pipelines" / item["template"]).read_text(encoding="utf-8"))
             found += self._expanded(_filled(template[kind], self._values(template, item.get("parameters", {}))), kind)
         return found
 

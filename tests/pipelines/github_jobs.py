@@ -16,7 +16,7 @@ from dataclasses import dataclass, field
 from functools import cache
 from typing import Any
 
-import yaml
+from shipped import parsed
 
 Steps = Mapping[str, Mapping[str, str]]
 """What steps put out, by their ids."""
@@ -92,7 +92,7 @@ class Forge:
 @cache
 def read(text: str) -> dict[Any, Any]:
     """The same workflows are read again and again; nobody changes what comes of it."""
-    document: dict[Any, Any] = yaml.safe_load(text)
+    document: dict[Any, Any] = parsed(text)
     return document
 
 

@@ -14,8 +14,9 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-import yaml
+from shipped import parsed
 
+from meshkit_chaos.cli.app import run
 from meshkit_chaos.environments.processes import stat_of
 
 INTERRUPTED_S, TERMINATED_S = 7.5, 2.5
@@ -24,7 +25,7 @@ SHELL = ("bash", "--noprofile", "--norc", "-eo", "pipefail")
 
 def step_of(workflow: str, job: str, name: str) -> dict[str, Any]:
     """A step by its name."""
-    steps: list[dict[str, Any]] = yaml.safe_load(workflow)["jobs"][job]["steps"]
+    steps: list[dict[str, Any]] = parsed(workflow)["jobs"][job]["steps"]
     return next(step for step in steps if step.get("name") == name)
 
 
@@ -37,6 +38,17 @@ def start(step: Mapping[str, Any], *, folder: Path, variables: Mapping[str, str]
         return subprocess.Popen(
             [*SHELL, str(script)], cwd=folder, env=dict(variables), stdin=subprocess.DEVNULL, stdout=said, stderr=said
         )
+
+
+def called_here(step: Mapping[str, Any], *, folder: Path, variables: Mapping[str, str]) -> int:
+    """Let a step's shell work out its command line of meshkit-chaos, and run that in this process; gives its exit code."""
+    program = folder / "meshkit-chaos"
+    program.write_text("#!/bin/sh\nprintf '%s\\0' \"$@\"\n")
+    program.chmod(0o700)
+    words, path = folder / "words", f"{folder}{os.pathsep}{os.defpath}"
+    assert start(step, folder=folder, variables={**variables, "PATH": path}, output=words).wait(120) == 0, words.read_text()
+    with contextlib.chdir(folder):
+        return run(words.read_text().split("\0")[:-1])
 
 
 def cancel(process: subprocess.Popen[bytes]) -> list[str]:

@@ -6,7 +6,9 @@ from collections.abc import Mapping
 from functools import cache
 from pathlib import Path
 from types import MappingProxyType
+from typing import Any
 
+import yaml
 from msgspec import structs
 
 from meshkit_chaos.pipelines.settings import PLATFORMS, Cluster, PipelineSettings, checked
@@ -53,3 +55,8 @@ def users_files(settings: PipelineSettings = USERS) -> Mapping[str, str]:
 def own_files() -> dict[str, str]:
     """The same files of this repository, as they are there, and its composite action."""
     return {place: (ROOT / place).read_text(encoding="utf-8") for place in (*users_files(), ACTION)}
+
+
+def parsed(text: str) -> Any:
+    """A definition as data, by the parser in C: the one in Python takes ten times as long."""
+    return yaml.load(text, yaml.CSafeLoader)

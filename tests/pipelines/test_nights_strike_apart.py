@@ -2,17 +2,14 @@
 
 from __future__ import annotations
 
-import os
 import re
-import sys
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
 import pytest
-import yaml
-from github_steps import start, step_of
-from shipped import ROOT
+from github_steps import called_here, step_of
+from shipped import ROOT, parsed
 
 from meshkit_chaos.campaign.results import read_results
 from meshkit_chaos.cli.app import run
@@ -24,7 +21,7 @@ SIMULATED = "src/meshkit_chaos/starter/simulated-mesh.yaml"
 
 def azure_step() -> dict[str, Any]:
     """The same step of Azure's nightly: a script with variables."""
-    steps = yaml.safe_load((ROOT / "azure-pipelines/chaos-run-steps.yml").read_text())["steps"]
+    steps = parsed((ROOT / "azure-pipelines/chaos-run-steps.yml").read_text())["steps"]
     step = next(step for step in steps if step.get("displayName") == "Run the scenarios")
     return {"shell": "bash", "run": step["bash"]}
 
@@ -34,8 +31,6 @@ def moments(step: Mapping[str, Any], folder: Path, number: str, name: str) -> li
     folder.mkdir()
     (folder / "src").symlink_to(ROOT / "src")
     variables = {
-        "PATH": f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}",
-        "HOME": str(folder),
         "ENVIRONMENT": SIMULATED,
         "SHARD": "1/2",
         name: number,
@@ -46,25 +41,24 @@ def moments(step: Mapping[str, Any], folder: Path, number: str, name: str) -> li
         "TRIGGER": "nightly",
         **dict.fromkeys(("SCENARIOS", "REPEATS", "SEED"), ""),
     }
-    said = folder / "said.txt"
-    assert start(step, folder=folder, variables=variables, output=said).wait(timeout=120) == 0, said.read_text()
+    assert called_here(step, folder=folder, variables=variables) == 0
     return [one.moment for one in read_results(folder / "chaos-results").verdict.runs]
 
 
 @pytest.mark.parametrize("platform", ["github", pytest.param("azure", marks=pytest.mark.slow)])
-def test_each_night_strikes_at_moments_of_its_own(tmp_path: Path, platform: str) -> None:
+def test_each_night_strikes_at_moments_of_its_own(own_state: Path, platform: str) -> None:
     """The number of the night decides them, within the window that `pipelines init` wrote down."""
     nightly = (ROOT / ".github/workflows/chaos-nightly.yml").read_text()
     step = step_of(nightly, "chaos", "Run the scenarios") if platform == "github" else azure_step()
     name = "GITHUB_RUN_NUMBER" if platform == "github" else "NIGHT"
-    struck = [moments(step, tmp_path / number, number, name) for number in ("7", "8")]
+    struck = [moments(step, own_state / number, number, name) for number in ("7", "8")]
     window = Duration.parse("10s")
     assert struck == [[drawn_moment(window, seed=seed_of_night(night)).ns] for night in (7, 8)]
 
 
 def test_azures_nightly_counts_its_nights() -> None:
     """A build's id grows with every build of the organisation; a counter grows by one."""
-    nightly = yaml.safe_load((ROOT / "azure-pipelines/chaos-nightly.yml").read_text())
+    nightly = parsed((ROOT / "azure-pipelines/chaos-nightly.yml").read_text())
     assert nightly["variables"]["chaosNight"] == "$[counter('nights', 1)]"
     steps = [step for job in nightly["jobs"] for step in job.get("steps", []) if step.get("template") == "chaos-run-steps.yml"]
     assert {step["parameters"]["night"] for step in steps} == {"$(chaosNight)"}

@@ -2,15 +2,12 @@
 
 from __future__ import annotations
 
-import os
-import sys
 from pathlib import Path
 from typing import Any
 
 import pytest
-import yaml
-from github_steps import start, step_of
-from shipped import ROOT
+from github_steps import called_here, step_of
+from shipped import ROOT, parsed
 
 from meshkit_chaos.campaign.results import read_results
 from meshkit_chaos.cli.app import run
@@ -22,15 +19,13 @@ def written(platform: str, folder: Path) -> dict[str, Any]:
     """The step that runs the scenarios at night."""
     if platform == "github":
         return step_of((folder / ".github/workflows/chaos-nightly.yml").read_text(), "chaos", "Run the scenarios")
-    steps = yaml.safe_load((folder / "azure-pipelines/chaos-run-steps.yml").read_text())["steps"]
+    steps = parsed((folder / "azure-pipelines/chaos-run-steps.yml").read_text())["steps"]
     return {"shell": "bash", "run": next(one["bash"] for one in steps if one.get("displayName") == "Run the scenarios")}
 
 
 def controls(platform: str, folder: Path, *, night: str) -> int:
     """How many control runs the step made."""
     variables = {
-        "PATH": f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}",
-        "HOME": str(folder),
         "ENVIRONMENT": "simulated-mesh.yaml",
         "GITHUB_RUN_NUMBER": night,
         "NIGHT": night,
@@ -40,10 +35,7 @@ def controls(platform: str, folder: Path, *, night: str) -> int:
         **dict.fromkeys(("SCENARIOS", "REPEATS", "SEED"), ""),
         "TRIGGER": "nightly",
     }
-    said = folder / "said.txt"
-    assert start(written(platform, folder), folder=folder, variables=variables, output=said).wait(timeout=120) == 0, (
-        said.read_text()
-    )
+    assert called_here(written(platform, folder), folder=folder, variables=variables) == 0
     verdict = read_results(folder / "chaos-results").verdict
     assert len(verdict.runs) == 1
     return len(verdict.controls)

@@ -11,8 +11,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-import yaml
-from shipped import ACTION, ROOT, own_files
+from shipped import ACTION, ROOT, own_files, parsed
 
 from meshkit_chaos.cli.app import run
 from meshkit_chaos.pipelines.pins import PINS
@@ -186,7 +185,7 @@ def test_secrets_of_environments_reach_the_run_and_its_undoing_and_nothing_else(
     given = {
         (path.stem, job, step["name"])
         for path in (own_state / ".github/workflows").glob("*.yml")
-        for job, one in yaml.safe_load(path.read_text())["jobs"].items()
+        for job, one in parsed(path.read_text())["jobs"].items()
         for step in one["steps"]
         if step.get("env", {}).get("MESH_TOKEN") == "${{ secrets.MESH_TOKEN }}" and "PROM_TOKEN" in step["env"]
     }
@@ -194,7 +193,7 @@ def test_secrets_of_environments_reach_the_run_and_its_undoing_and_nothing_else(
     later = ("chaos-recover", "recover", "Undo what the night left behind")
     assert given == {later, *((name, "chaos", step) for name in ("chaos-nightly", "chaos-on-demand") for step in runs)}
     assert run(["pipelines", "init", "azure", *words]) == 0
-    steps = yaml.safe_load((own_state / "azure-pipelines/chaos-run-steps.yml").read_text())["steps"]
+    steps = parsed((own_state / "azure-pipelines/chaos-run-steps.yml").read_text())["steps"]
     assert {step["displayName"] for step in steps if "MESH_TOKEN" in step.get("env", {})} == runs
     assert "MESH_TOKEN" not in (own_state / "azure-pipelines/chaos-pull-request.yml").read_text()
 
@@ -206,7 +205,7 @@ def test_init_says_which_environment_is_wrong_and_pull_requests_lint_every_docum
     (own_state / "staging.yaml").write_text(ATTACHED.replace("members:", "membres:"))
     assert run([*INIT, "--env", "staging.yaml", "--env", "an-id"]) == 0
     assert "staging.yaml is not right, so no night runs on it" in capsys.readouterr().err
-    steps = yaml.safe_load((own_state / ".github/workflows/chaos-pull-request.yml").read_text())["jobs"]["documents"]["steps"]
+    steps = parsed((own_state / ".github/workflows/chaos-pull-request.yml").read_text())["jobs"]["documents"]["steps"]
     (linted,) = [step["run"].split()[5:] for step in steps if " lint " in step.get("run", "")]
     assert linted == ["chaos-scenarios.yaml", "chaos-scenarios.test.yaml", "etcd-lab.yaml", "staging.yaml", "chaos-gate.yaml"]
 
@@ -218,7 +217,7 @@ def test_without_an_install_the_files_are_written_and_fail_where_they_would_inst
     for platform, place in (("github", ".github/actions/chaos-setup/action.yml"), ("azure", "azure-pipelines/chaos-setup.yml")):
         assert run([*INIT[:2], platform, *INIT[3:]]) == 0
         assert "note: nothing says how to install meshkit-chaos" in capsys.readouterr().err
-        document = yaml.safe_load((own_state / place).read_text())
+        document = parsed((own_state / place).read_text())
         steps = document["runs"]["steps"] if platform == "github" else document["steps"]
         script = steps[-1].get("run") or steps[-1]["bash"]
         done = subprocess.run(["bash", "-e", "-c", script], capture_output=True, text=True, timeout=300, check=False)
@@ -229,11 +228,11 @@ def test_without_an_install_the_files_are_written_and_fail_where_they_would_inst
 def test_scenarios_run_on_the_machine_that_was_named_and_on_no_other_job(own_state: Path) -> None:
     """What judges and tells needs no way to the mesh."""
     assert run([*INIT, "--runs-on", "self-hosted", "--runs-on", "staging"]) == 0
-    nightly = yaml.safe_load((own_state / ".github/workflows/chaos-nightly.yml").read_text())["jobs"]
+    nightly = parsed((own_state / ".github/workflows/chaos-nightly.yml").read_text())["jobs"]
     assert {name for name, job in nightly.items() if job["runs-on"] != "ubuntu-24.04"} == {"chaos"}
     assert nightly["chaos"]["runs-on"] == ["self-hosted", "staging"]
     assert run(["pipelines", "init", "azure", *INIT[3:], "--runs-on", "Our pool"]) == 0
-    jobs = yaml.safe_load((own_state / "azure-pipelines/chaos-nightly.yml").read_text())["jobs"]
+    jobs = parsed((own_state / "azure-pipelines/chaos-nightly.yml").read_text())["jobs"]
     assert [job["pool"] for job in jobs if job["pool"] != {"vmImage": "ubuntu-24.04"}] == [{"name": "Our pool"}]
     assert run(["pipelines", "init", "azure", *INIT[3:], "--force", "--runs-on", "a", "--runs-on", "b"]) == 4
 
@@ -296,7 +295,7 @@ def test_init_gives_each_secret_that_the_routes_name_to_the_steps_that_tell(
         assert [place for place in steps_of(text) if "SLACK_TOKEN" in place[1].get("env", {})] == [
             (job, step) for job, step in steps_of(text) if step.get("name") in ("Tell people", "Did the night come?")
         ]
-        writing = [job for job in yaml.safe_load(text)["jobs"].values() if job["permissions"].get("issues")]
+        writing = [job for job in parsed(text)["jobs"].values() if job["permissions"].get("issues")]
         assert len(writing) == 1
     (own_state / "chaos-notify.yaml").write_text(ROUTES)
     assert run([*INIT, "--routes", "chaos-notify.yaml", "--force"]) == 0
@@ -305,7 +304,7 @@ def test_init_gives_each_secret_that_the_routes_name_to_the_steps_that_tell(
 
 def steps_of(workflow: str) -> list[tuple[str, dict[str, Any]]]:
     """Every step with the id of its job."""
-    return [(name, step) for name, job in yaml.safe_load(workflow)["jobs"].items() for step in job["steps"]]
+    return [(name, step) for name, job in parsed(workflow)["jobs"].items() for step in job["steps"]]
 
 
 @pytest.mark.parametrize("text", [None, "version: 1\n", ROUTES.replace("{env: TOKEN}", "{env: GITHUB_PAT}")])
@@ -341,12 +340,12 @@ def test_init_deploys_to_pages_only_when_asked(own_state: Path, capsys: pytest.C
     """A public page is a decision. The right to deploy is asked for in that one job; Azure has no such pages."""
     nightly = own_state / ".github/workflows/chaos-nightly.yml"
     assert run(INIT) == 0
-    jobs = yaml.safe_load(nightly.read_text())["jobs"]
+    jobs = parsed(nightly.read_text())["jobs"]
     assert "dashboard" in jobs
     assert "pages" not in jobs
     assert "pages-artifact" not in nightly.read_text()
     assert run([*INIT, "--pages", "--force"]) == 0
-    jobs = yaml.safe_load(nightly.read_text())["jobs"]
+    jobs = parsed(nightly.read_text())["jobs"]
     writing = {name: [right for right, may in job["permissions"].items() if may == "write"] for name, job in jobs.items()}
     assert writing == {"chaos": [], "history": ["contents"], "gate": [], "dashboard": [], "pages": ["pages", "id-token"]}
     capsys.readouterr()

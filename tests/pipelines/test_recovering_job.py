@@ -9,8 +9,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-import yaml
 from file_mesh import FileMesh
+from shipped import parsed
 
 from meshkit_chaos.pipelines.settings import PLATFORMS, PipelineSettings, Platform
 from meshkit_chaos.pipelines.writing import definitions
@@ -21,7 +21,7 @@ SETTINGS = PipelineSettings(file="scenarios.yaml", environments=("env.yaml",), c
 def script(platform: Platform) -> str:
     """What the last step of the job runs."""
     text = next(text for place, text in definitions(platform, SETTINGS).items() if place.endswith("chaos-recover.yml"))
-    jobs: Any = yaml.safe_load(text)["jobs"]
+    jobs: Any = parsed(text)["jobs"]
     (job,) = jobs.values() if isinstance(jobs, dict) else jobs
     return str(job["steps"][-1]["run" if platform == "github" else "bash"])
 

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 import yaml
 from github_jobs import Forge, Steps
-from shipped import ROOT, own_files, users_files
+from shipped import ROOT, own_files, parsed, users_files
 
 from meshkit_chaos.cli.app import run
 from meshkit_chaos.pipelines.definition import read_definition
@@ -38,7 +38,7 @@ CALLERS = [told_in_the_gate(users_files()[GATE]), told_in_the_gate(own_files()[G
 
 def forge(*, opens: bool, approved: bool = True, released: bool = True) -> Forge:
     """The shipped gate, with steps that end so."""
-    decides = yaml.safe_load(users_files()[GATE])["jobs"]["release-gate"]["steps"]
+    decides = parsed(users_files()[GATE])["jobs"]["release-gate"]["steps"]
     (step,) = [step for step in decides if OPEN in step.get("run", "")]
 
     def works(job: str) -> Steps | None:
@@ -50,7 +50,7 @@ def forge(*, opens: bool, approved: bool = True, released: bool = True) -> Forge
 
 def asking(caller: str) -> str:
     """The same workflow, with an override asked for."""
-    document: dict[str, Any] = yaml.safe_load(caller)
+    document: dict[str, Any] = parsed(caller)
     document["jobs"]["chaos-gate"]["with"] = {"override-scenario": "leader-killed"}
     return yaml.safe_dump(document)
 

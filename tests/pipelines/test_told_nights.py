@@ -15,11 +15,11 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-import yaml
 from act_runner import Ended, Forge
 from fake_github import FakeGitHub
 from fake_slack import FakeSlack
 from served import served
+from shipped import parsed
 
 from meshkit_chaos.campaign.results import read_results
 from meshkit_chaos.cli.app import run
@@ -92,7 +92,7 @@ class Nights:
 
     def jobs(self, workflow: str) -> dict[str, Any]:
         path = self.forge.repository / f".github/workflows/{workflow}.yml"
-        found: dict[str, Any] = yaml.safe_load(path.read_text())["jobs"]
+        found: dict[str, Any] = parsed(path.read_text())["jobs"]
         return found
 
     def release_with(self, tell: dict[str, Any]) -> None:

@@ -6,20 +6,18 @@ import json
 from pathlib import Path
 
 import pytest
+from history_builder import evidence_of, written
 
 from meshkit_chaos.campaign.results import read_results
 from meshkit_chaos.cli.app import run
 
-SOURCE = Path(__file__).resolve().parents[2] / "src/meshkit_chaos"
 VALUE = "plain-but-secret"
 
 
 @pytest.fixture
 def out(own_state: Path) -> Path:
-    """A run that passed, of the starter's mesh."""
-    words = ["--file", str(SOURCE / "demo/chaos-scenarios.yaml"), "--env", str(SOURCE / "starter/simulated-mesh.yaml")]
-    assert run(["run", *words, "--seed", "1", "--out", "chaos-results", "leader-killed"]) == 0
-    return own_state / "chaos-results"
+    """A run that passed."""
+    return written(evidence_of(), own_state / "chaos-results")
 
 
 def leak(out: Path, file: str, *, text: str = VALUE) -> Path:

@@ -12,7 +12,6 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Final, Literal
 
-import sqlalchemy as sa
 from msgspec import Struct, structs
 from sqlalchemy.engine import Connection
 
@@ -34,7 +33,7 @@ from meshkit_chaos.deliver.action import (
 from meshkit_chaos.deliver.backoff import SECOND, Chance, Patience
 from meshkit_chaos.deliver.outbox import HELD, Now, Row, delivery_in
 from meshkit_chaos.deliver.sending import Rate, WhenUnsure
-from meshkit_chaos.history import tables as t
+from meshkit_chaos.history import sql
 from meshkit_chaos.history.database import Database, database_ns
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.slo.codec import encode
@@ -42,7 +41,24 @@ from meshkit_chaos.slo.codec import encode
 POLL: Final = SECOND
 """The pause between two looks at a row that another sender has."""
 Hide = Callable[[str], str]
-_BOX: Final = t.outbox.c
+
+_DUE: Final = """
+    SELECT * FROM outbox WHERE channel = :channel AND state IN :open
+    AND CASE state WHEN 'sending' THEN claimed_until ELSE not_before END <= :now"""
+_WAITING: Final = """
+    SELECT state, CASE state WHEN 'sending' THEN claimed_until ELSE not_before END FROM outbox
+    WHERE channel = :channel AND state IN :open AND not_before < :held"""
+_FIRST_IN_THREAD: Final = """
+    AND NOT EXISTS (
+        SELECT 1 FROM outbox AS earlier
+        WHERE channel = outbox.channel AND thread = outbox.thread AND (position, key) < (outbox.position, outbox.key)
+        AND state IN :open AND (state <> 'pending' OR attempts > 0 OR not_before <= :now)
+    )"""
+"""Nothing of the same thread comes before it that is unsettled, and more than a thing of the future."""
+_LOUDEST: Final = " ORDER BY occasion <> 'environment-dirty', position, key LIMIT 1"
+_BY_KEY: Final = "SELECT * FROM outbox WHERE key = :key"
+_DELIVERED: Final = """
+    SELECT * FROM outbox WHERE channel = :channel AND thread = :thread AND state = 'delivered' ORDER BY position, key"""
 
 
 class SenderTraits(Struct, frozen=True, kw_only=True):
@@ -104,7 +120,9 @@ class Claims:
         """The next row, or when to ask again; None where nothing waits but what people hold. Raises HistoryProblem."""
         with self._database.writing() as connection:
             now = self._now(connection)
-            while (row := connection.execute(_due(self._ways.channel, now)).mappings().first()) is not None:
+            query = _DUE + _FIRST_IN_THREAD + _LOUDEST + sql.locking(connection, "FOR UPDATE SKIP LOCKED")
+            while due := sql.rows(connection, query, channel=self._ways.channel, open=OPEN, now=now):
+                (row,) = due
                 if self._held(connection, row):
                     continue
                 until = rates.take(connection, self._ways.rates, always=self._ways.bucket, now=now)
@@ -128,7 +146,7 @@ class Claims:
         else:
             tried = {"attempts": row["attempts"] + 1, "tried_at": now}
             self._write(connection, row["key"], state="sending", worker=worker, claimed_until=ends, **tried)
-        taken = connection.execute(sa.select(t.outbox).where(_BOX.key == row["key"])).mappings().one()
+        taken = _row(connection, row["key"])
         return Claim(
             do="look" if looks else "send",
             worker=worker,
@@ -140,27 +158,24 @@ class Claims:
         )
 
     def _next(self, connection: Connection, now: int) -> Wait | None:
-        others = sa.case((_BOX.state == "sending", _BOX.claimed_until), else_=_BOX.not_before)
-        waiting = (_BOX.channel == self._ways.channel, _BOX.state.in_(OPEN), _BOX.not_before < HELD)
-        query = sa.select(_BOX.state, others).where(*waiting, ~_blocked(now))
+        waiting = sql.execute(
+            connection, _WAITING + _FIRST_IN_THREAD, channel=self._ways.channel, open=OPEN, now=now, held=HELD
+        )
         soon = now + POLL  # somebody else is at it, or about to be
-        instants = [
-            soon if at <= now else min(at, soon) if state == "sending" else at for state, at in connection.execute(query)
-        ]
+        instants = [soon if at <= now else min(at, soon) if state == "sending" else at for state, at in waiting]
         return Wait(until=min(instants), at=now) if instants else None
 
     def settle(self, claim: Claim, outcome: Outcome | Look) -> Delivery:
         """Write what came of it, and give the row as it is then. Raises HistoryProblem."""
         with self._database.writing() as connection:
             now = self._now(connection)
-            query = sa.select(t.outbox).where(_BOX.key == claim.delivery.action.key).with_for_update()
-            row = connection.execute(query).mappings().one()
+            row = _row(connection, claim.delivery.action.key, locked=True)
             ours = row["worker"] == claim.worker and row["state"] in ("sending", "ambiguous")
             if isinstance(outcome, Again) and outcome.everybody:
                 self._close(connection, outcome, now=now, attempts=row["attempts"])
             if ours or (isinstance(outcome, Delivered | Found) and row["state"] != "delivered"):
                 self._write(connection, row["key"], worker="", **self._came_of(claim, outcome, now))
-            return delivery_in(connection.execute(sa.select(t.outbox).where(_BOX.key == row["key"])).mappings().one())
+            return delivery_in(_row(connection, row["key"]))
 
     def _close(self, connection: Connection, outcome: Again, *, now: int, attempts: int) -> None:
         until = now + max(self._patience.pause(attempts, self._chance), outcome.after.ns if outcome.after else 0)
@@ -222,8 +237,9 @@ class Claims:
 
     @staticmethod
     def _write(connection: Connection, key: str, **values: Any) -> None:
-        update = sa.update(t.outbox).where(_BOX.key == key)
-        connection.execute(update.values(**values, revision=_BOX.revision + 1))
+        changes = ", ".join(f"{name} = :{name}" for name in values)
+        update = f"UPDATE outbox SET {changes}, revision = revision + 1 WHERE key = :key"  # noqa: S608  # our own names
+        sql.execute(connection, update, key=key, **values)
 
 
 _DIED: Final = "it may have arrived: its sender ({}) died, or took too long"
@@ -234,29 +250,10 @@ def _first(error: str) -> str:
     return error.partition("; it ")[0]
 
 
-def _due(channel: str, now: int) -> sa.Select[Any]:
-    """The first row that is due and has nothing unsettled before it in its thread. What is loud goes first."""
-    abandoned = sa.and_(_BOX.state == "sending", _BOX.claimed_until <= now)
-    waiting = sa.and_(_BOX.state.in_(("pending", "ambiguous")), _BOX.not_before <= now)
-    loud_first = sa.case((_BOX.occasion == "environment-dirty", 0), else_=1)
-    return (
-        sa.select(t.outbox)
-        .where(_BOX.channel == channel, sa.or_(abandoned, waiting), ~_blocked(now))
-        .order_by(loud_first, _BOX.position, _BOX.key)
-        .limit(1)
-        .with_for_update(of=t.outbox, skip_locked=True)
-    )
-
-
-def _blocked(now: int) -> sa.Exists:
-    """Whether something of the same thread comes first: unsettled, and more than a thing of the future."""
-    earlier = t.outbox.alias("earlier")
-    blocks = sa.or_(earlier.c.state != "pending", earlier.c.attempts > 0, earlier.c.not_before <= now)
-    before = sa.or_(earlier.c.position < _BOX.position, sa.and_(earlier.c.position == _BOX.position, earlier.c.key < _BOX.key))
-    same = (earlier.c.channel == _BOX.channel, earlier.c.thread == _BOX.thread)
-    return sa.select(1).where(*same, earlier.c.state.in_(OPEN), before, blocks).exists()
+def _row(connection: Connection, key: str, *, locked: bool = False) -> Row:
+    lock = sql.locking(connection) if locked else ""
+    return sql.rows(connection, _BY_KEY + lock, key=key)[0]
 
 
 def _thread(connection: Connection, row: Row) -> tuple[Delivery, ...]:
-    query = sa.select(t.outbox).where(_BOX.channel == row["channel"], _BOX.thread == row["thread"], _BOX.state == "delivered")
-    return tuple(delivery_in(one) for one in connection.execute(query.order_by(_BOX.position, _BOX.key)).mappings())
+    return tuple(map(delivery_in, sql.rows(connection, _DELIVERED, channel=row["channel"], thread=row["thread"])))

@@ -43,7 +43,7 @@ def few_lines(text: str, room: int) -> str:
 
 def width(text: str) -> int:
     """How long a text is in UTF-16 units."""
-    return len(text) + sum(character > "\uffff" for character in text)
+    return len(text.encode("utf-16-le", "surrogatepass")) // 2
 
 
 def cut(text: str, room: int, *, more: bool = False) -> str:

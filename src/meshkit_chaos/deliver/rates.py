@@ -11,15 +11,15 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Any, Final
 
-import sqlalchemy as sa
 from msgspec import Struct, structs
 from sqlalchemy.engine import Connection
 
 from meshkit_chaos.deliver.sending import Rate
-from meshkit_chaos.history import tables as t
+from meshkit_chaos.history import sql
 from meshkit_chaos.slo.codec import decode, encode
 
 _SLOTS: Final = 20
+_BUCKETS: Final = "SELECT * FROM rates WHERE bucket IN :names ORDER BY bucket"
 
 
 class Slot(Struct, frozen=True, array_like=True):
@@ -60,7 +60,7 @@ def take(connection: Connection, rates: Iterable[Rate], *, always: str, now: int
         return max(waits)
     for name, slots in found.items():
         values = {"tokens": encode(slots).decode(), "at": now}
-        connection.execute(sa.update(t.rates).where(t.rates.c.bucket == name).values(**values))
+        sql.execute(connection, "UPDATE rates SET tokens = :tokens, at = :at WHERE bucket = :name", name=name, **values)
     return 0
 
 
@@ -69,7 +69,7 @@ def close(connection: Connection, rates: Iterable[Rate], *, always: str, until: 
     names = {always, *(rate.bucket for rate in rates)}
     for name, row in sorted(_locked(connection, names).items()):
         if row["closed_until"] < until:
-            connection.execute(sa.update(t.rates).where(t.rates.c.bucket == name).values(closed_until=until))
+            sql.execute(connection, "UPDATE rates SET closed_until = :until WHERE bucket = :name", name=name, until=until)
 
 
 def _row_name(rate: Rate) -> str:
@@ -79,10 +79,11 @@ def _row_name(rate: Rate) -> str:
 def _locked(connection: Connection, names: Iterable[str]) -> dict[str, dict[str, Any]]:
     """The rows of these buckets, made where they are not there, and nobody else's until the transaction ends."""
     wanted = sorted(names)
-    query = sa.select(t.rates).where(t.rates.c.bucket.in_(wanted)).order_by(t.rates.c.bucket).with_for_update()
-    found = {row["bucket"]: dict(row) for row in connection.execute(query).mappings()}
+    query = _BUCKETS + sql.locking(connection)
+    found = {row["bucket"]: row for row in sql.rows(connection, query, names=wanted)}
     if len(found) == len(wanted):
         return found
-    make = sa.text("INSERT INTO rates VALUES (:bucket, '[]', 0, 0) ON CONFLICT DO NOTHING")
-    connection.execute(make, [{"bucket": name} for name in wanted if name not in found])
-    return {row["bucket"]: dict(row) for row in connection.execute(query).mappings()}
+    for name in wanted:
+        if name not in found:
+            sql.execute(connection, "INSERT INTO rates VALUES (:name, '[]', 0, 0) ON CONFLICT DO NOTHING", name=name)
+    return {row["bucket"]: row for row in sql.rows(connection, query, names=wanted)}

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import gzip
 import io
+import os
 import re
 import tarfile
 import zlib
@@ -19,7 +20,7 @@ from typing import Final
 
 from meshkit_chaos.clock import iso
 from meshkit_chaos.errors import HistoryProblem
-from meshkit_chaos.history.evidence import LOG, Evidence, digest, is_evidence
+from meshkit_chaos.history.evidence import Evidence, digest, is_evidence
 
 LARGEST: Final = 128 * 2**20
 """Bytes of evidence in one invocation. A nightly of twenty scenarios has a few MB."""
@@ -27,6 +28,7 @@ MOST_FILES: Final = 100_000
 _CROCKFORD: Final = "0123456789ABCDEFGHJKMNPQRSTVWXYZ"
 _ULID: Final = r"[0-9A-HJKMNP-TV-Z]{26}"
 _NAME: Final = re.compile(rf"runs/[0-9]{{4}}/[0-9]{{2}}/({_ULID})-([0-9a-f]{{16}})\.tar\.gz")
+_FOLDER: Final = re.compile(r"runs(?:/[^/]+){0,3}")
 _CHUNK: Final = 2**20
 
 
@@ -73,13 +75,18 @@ def collect(out: Path) -> dict[str, bytes]:
     return evidence
 
 
-def _regular_files(out: Path) -> Iterator[tuple[str, Path]]:
-    for pattern in (LOG, "runs/*/*/*", "runs/*/*/*/*"):
-        for path in sorted(out.glob(pattern)):
-            inside = path.relative_to(out)
-            linked = any((out / part).is_symlink() for part in (inside, *inside.parents) if part.parts)
-            if path.is_file() and not linked:
-                yield inside.as_posix(), path
+def _regular_files(folder: Path, inside: str = "") -> Iterator[tuple[str, Path]]:
+    """Those that lie where evidence does, by their names."""
+    try:
+        entries = sorted(os.scandir(folder), key=lambda entry: entry.name)
+    except OSError:
+        return  # the judge tells what is missing
+    for entry in entries:
+        name = inside + entry.name
+        if entry.is_file(follow_symlinks=False):
+            yield name, Path(entry)
+        elif entry.is_dir(follow_symlinks=False) and _FOLDER.fullmatch(name):
+            yield from _regular_files(Path(entry), f"{name}/")
 
 
 def pack(evidence: Evidence, *, invocation: str, wall_ns: int) -> tuple[str, bytes]:
@@ -159,7 +166,7 @@ def _refuse_large(size: int, files: int, what: str) -> None:
 
 def spread(evidence: Evidence, folder: Path) -> None:
     """Write evidence into an empty folder of our own, where it can be read like any results folder."""
+    for parent in {name.rpartition("/")[0] for name in evidence}:
+        (folder / parent).mkdir(parents=True, exist_ok=True)
     for name, data in evidence.items():
-        path = folder / name
-        path.parent.mkdir(parents=True, exist_ok=True)
-        path.write_bytes(data)
+        (folder / name).write_bytes(data)

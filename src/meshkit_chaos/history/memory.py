@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
+from bisect import insort
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
+from itertools import islice
 
 from msgspec import structs
 
 from meshkit_chaos.history.cells import cell_of
 from meshkit_chaos.history.model import Ask, Built, Cell, HistoryReader, PastInvocation, PastScenario
+
+_Numbered = tuple[int, str, int, PastScenario]
+"""A result behind what it is ordered by: its instant, its invocation, its place there."""
 
 
 class MemoryHistory:
@@ -22,26 +27,34 @@ class MemoryHistory:
     ) -> None:
         self._pruned = tuple(pruned)
         self._invocations = {one.invocation: one for one in invocations}
-        self._scenarios = {(one.invocation, one.scenario): one for one in scenarios}
+        self._scenarios: dict[tuple[str, str], PastScenario] = {}
+        self._lines: dict[tuple[str, str] | None, dict[str, list[_Numbered]]] = {}
+        """Results by a pair of their subject (None: all) and by scenario, oldest first."""
+        self._keep(scenarios)
 
     def add(self, invocation: PastInvocation, scenarios: Iterable[PastScenario]) -> None:
         """Take in one invocation with its results."""
         self._invocations[invocation.invocation] = invocation
-        self._scenarios.update({(one.invocation, one.scenario): one for one in scenarios})
+        self._keep(scenarios)
+
+    def _keep(self, scenarios: Iterable[PastScenario]) -> None:
+        new = {(one.invocation, one.scenario): one for one in scenarios}
+        if any(key in self._scenarios for key in new):  # seldom: all are sorted in again
+            new, self._scenarios, self._lines = self._scenarios | new, {}, {}
+        for key, one in new.items():
+            self._scenarios[key] = one
+            numbered = (one.at, one.invocation, -len(self._scenarios), one)
+            for pair in (None, *one.subject.items()):
+                insort(self._lines.setdefault(pair, {}).setdefault(one.scenario, []), numbered)
 
     def results(self, ask: Ask) -> tuple[PastScenario, ...]:
         """Newest first; of equal instants, the one with the larger invocation (a ULID) counts as newer."""
-        return newest_of_each((one for one in self._among(ask) if asked(one, ask)), ask.newest)
-
-    def _among(self, ask: Ask) -> Iterable[PastScenario]:
-        """Those by the scenarios and the subject that are asked for: most others are told apart here at once."""
-        found: Iterable[PastScenario] = self._scenarios.values()
-        if ask.scenarios:
-            names = frozenset(ask.scenarios)
-            found = [one for one in found if one.scenario in names]
-        for key, value in ask.subject.items():
-            found = [one for one in found if one.subject.get(key) == value]
-        return found
+        lines = min((self._lines.get(pair, {}) for pair in ask.subject.items() or [None]), key=len)
+        others = structs.replace(ask, scenarios=())
+        found: list[_Numbered] = []
+        for name in dict.fromkeys(ask.scenarios) or lines:
+            found += islice((one for one in reversed(lines.get(name, ())) if asked(one[-1], others)), ask.newest)
+        return tuple(one[-1] for one in sorted(found, reverse=True))
 
     def known(self) -> tuple[PastScenario, ...]:
         newest = self.results(Ask(newest=1, invalidated=True))

@@ -14,6 +14,7 @@ import sqlalchemy as sa
 
 from meshkit_chaos.history import tables as t
 from meshkit_chaos.history import writing
+from meshkit_chaos.history.asking import batches
 from meshkit_chaos.history.bundles import parse_name, unpack
 from meshkit_chaos.history.deliveries import DeliveryRecord, delivery_file, is_delivery
 from meshkit_chaos.history.evidence import goes_on
@@ -49,14 +50,16 @@ def forget_logs(history: History, old: Iterable[str]) -> int:
 
 def carry_out(history: History, going: Iterable[Fate]) -> int:
     """Throw them away; how many files went."""
-    names = {fate.invocation.invocation for fate in going}
+    # PostgreSQL has room for a few thousand locks, and each invocation takes one
+    for names in batches(sorted({fate.invocation.invocation for fate in going})):
+        with history.database.writing() as connection:
+            writing.share_marks(connection)
+            for name in names:
+                writing.lock(connection, name)
+                known = whole_invocation(connection, name)
+                failures = [one for one in known[1] if one.verdict == "fail"] if known is not None else []
+                writing.prune(connection, name, at=history.clock.wall_ns(), failures=failures)
     with history.database.writing() as connection:
-        writing.share_marks(connection)
-        for name in sorted(names):
-            writing.lock(connection, name)
-            known = whole_invocation(connection, name)
-            failures = [one for one in known[1] if one.verdict == "fail"] if known is not None else []
-            writing.prune(connection, name, at=history.clock.wall_ns(), failures=failures)
         writing.drop_left_over(connection)
     return _sweep(history)
 

@@ -19,7 +19,6 @@ from meshkit_chaos.history.tables import (
     artifacts,
     invocations,
     marks,
-    outbox,
     pruned,
     pruned_failures,
     results,
@@ -115,12 +114,12 @@ class IndexReader(HistoryReader):
     def bundles(self) -> dict[str, str]:
         """The name of the bundle of every invocation."""
         with self._database.reading() as connection:
-            return {row.invocation: row.bundle for row in connection.execute(sa.select(invocations))}
+            return {row.invocation: row.bundle for row in sql.execute(connection, "SELECT invocation, bundle FROM invocations")}
 
     def pruned(self) -> frozenset[str]:
         """Invocations that were thrown away, and are to stay so."""
         with self._database.reading() as connection:
-            return frozenset(connection.execute(sa.select(pruned.c.invocation)).scalars())
+            return frozenset(sql.execute(connection, "SELECT invocation FROM pruned").scalars())
 
     def simulated(self, names: Sequence[str]) -> frozenset[str]:
         """Those of these invocations in which members were simulated."""
@@ -139,7 +138,7 @@ class IndexReader(HistoryReader):
     def deliveries(self) -> tuple[DeliveryRecord, ...]:
         """What became of everything that people are told, in the order of deciding."""
         with self._database.reading() as connection:
-            rows = _rows(connection, sa.select(outbox).order_by(outbox.c.position, outbox.c.key))
+            rows = sql.rows(connection, "SELECT * FROM outbox ORDER BY position, key")
             return tuple(map(delivery_of, rows))
 
     def deliveries_of(self, keys: Collection[str]) -> tuple[DeliveryRecord, ...]:

@@ -44,6 +44,11 @@ def rows(connection: Connection, statement: str, /, **values: Any) -> list[dict[
     return [dict(zip(names, row, strict=True)) for row in found.all()]
 
 
+def locking(connection: Connection, clause: str = "FOR UPDATE") -> str:
+    """The end of a query that locks its rows. In SQLite a writer has the whole file already."""
+    return f" {clause}" if connection.dialect.name == "postgresql" else ""
+
+
 def insert(connection: Connection, table: Table, new: Sequence[Mapping[str, Any]]) -> None:
     """Add rows that all have the same columns."""
     if not new:

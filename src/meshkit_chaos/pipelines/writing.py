@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import importlib.resources
 import json
+from functools import cache
 from typing import TYPE_CHECKING, Final
 
 from meshkit_chaos import __version__
@@ -81,6 +82,7 @@ def _to_fill_in(place: str) -> tuple[str, ...]:
     )
 
 
+@cache
 def _environment() -> Environment:
     from jinja2 import DictLoader, Environment, StrictUndefined  # noqa: PLC0415  # only who writes pipelines pays for it
 

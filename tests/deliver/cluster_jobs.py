@@ -1,0 +1,58 @@
+"""The jobs of a night in many simulated clusters: each runs under its cluster's lease, then reports to the shared history.
+
+``python cluster_jobs.py CLUSTERS``, in a folder with the documents; variables say where history is. Each job is a process that
+keeps nothing but its results folder. They are forked from one that has imported the program, which saves most of their time.
+"""
+
+from __future__ import annotations
+
+import multiprocessing
+import sys
+from dataclasses import dataclass
+
+from meshkit_chaos.cli import collect_rarely
+from meshkit_chaos.cli.app import run
+
+COMMIT = "4f1c9e2" + "0" * 33
+
+
+@dataclass(frozen=True)
+class Job:
+    """``slow``: its cluster elects too slowly. ``repeated``: it reports twice, as a job does that is run again."""
+
+    cluster: str
+    out: str
+    slow: bool
+    repeated: bool
+
+
+def jobs(clusters: int) -> list[Job]:
+    """In every tenth cluster two jobs start at once."""
+    return [
+        Job(f"site-{number}", f"results/{number}{rival}", slow=number % 4 == 3, repeated=number % 7 == 0)
+        for number in range(clusters)
+        for rival in ("ab" if number % 10 == 0 else "a")
+    ]
+
+
+def work(job: Job) -> None:
+    where = ["--env", "slow.yaml" if job.slow else "lab.yaml", "--lease", job.cluster, "--wait", "10m"]
+    subject = [f"--subject={pair}" for pair in (f"cluster={job.cluster}", f"commit={COMMIT}", "branch=main")]
+    assert run(["run", *where, *subject, "--seed", "1", "--out", job.out]) == job.slow, job
+    for _ in range(1 + job.repeated):
+        assert run(["notify", "send", job.out, "--wait", "10m"]) == 0, job
+
+
+def main(clusters: int) -> None:
+    import psycopg  # noqa: F401, PLC0415  # once, for all jobs
+    import sqlalchemy.dialects.postgresql  # noqa: F401, PLC0415  # as above
+
+    collect_rarely()
+    assert run(["run", "--out", "rehearsal"]) == 0
+    assert run(["notify", "preview", "rehearsal", "--history", "rehearsed", "--artifacts", "rehearsed"]) == 0
+    with multiprocessing.get_context("fork").Pool(min(16, clusters // 3), maxtasksperchild=1) as runners:
+        runners.map(work, jobs(clusters), chunksize=1)
+
+
+if __name__ == "__main__":
+    main(int(sys.argv[1]))

@@ -1,0 +1,96 @@
+"""A database or a bucket that is away is waited for, as long as people say; one that refuses is not."""
+
+from __future__ import annotations
+
+import contextlib
+from pathlib import Path
+
+import bucket_server
+import pytest
+from command_lines import command
+from postgres_server import crash, server, started_again
+from served import served
+
+from meshkit_chaos.clock import ManualClock
+from meshkit_chaos.errors import HistoryProblem
+from meshkit_chaos.history.bucket import BucketStore
+from meshkit_chaos.history.database import open_postgres
+from meshkit_chaos.history.leases import Leases
+from meshkit_chaos.history.outage import WAIT_VARIABLE, HistoryAway, Retry
+from meshkit_chaos.measure.loopback import Answer, Request
+from meshkit_chaos.slo import Duration
+
+NEVER_WAITS = Retry(wait_s=60, say=pytest.fail)
+
+
+def test_it_gives_up_when_the_time_is_over() -> None:
+    """Also where one retry is inside another. Each pause is told."""
+    clock, said = ManualClock(), list[str]()
+    began = clock.monotonic_ns()
+
+    def sleep(seconds: float) -> None:
+        clock.advance_to(clock.monotonic_ns() + int(seconds * 10**9) + 1)
+
+    retry = Retry(wait_s=60, say=said.append, clock=clock, sleep=sleep)
+
+    def away() -> None:
+        raise HistoryAway("no answer", hint="start it")
+
+    with pytest.raises(HistoryProblem) as caught:
+        retry(retry, away)
+    assert (clock.monotonic_ns() - began) // 10**9 == 60
+    assert (said[0], caught.value.hint) == ("no answer; trying again for another 60 s", "start it; it was tried for 60 s")
+
+
+@pytest.mark.parametrize(
+    ("wait", "code", "told"), [("", 2, f"{WAIT_VARIABLE}=5m waits"), ("10ms", 2, "trying again"), ("soon", 4, WAIT_VARIABLE)]
+)
+def test_commands_wait_as_the_variable_says(
+    wait: str, code: int, told: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Without it they end at once, and name it."""
+    monkeypatch.setenv(WAIT_VARIABLE, wait)
+    ended = command("history", "list", "--history", f"postgresql:///chaos?host={tmp_path}")
+    assert (ended.code, told in ended.err) == (code, True), ended
+
+
+def test_a_bucket_gets_a_file_once_unless_it_went_and_a_refusal_is_final(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Making sure of a file asks for it, and uploads it again only where a prune has swept it."""
+    statuses, methods = [200, 200, 404, 200, 403], list[str]()
+
+    async def bucket(request: Request) -> Answer:
+        methods.append(request.method)
+        return Answer(status=statuses.pop(0), headers={"ETag": '"1"', "Last-Modified": "Thu, 01 Jan 2026 00:00:00 GMT"})
+
+    with served(bucket) as address:
+        for name, value in bucket_server.variables(address).items():
+            monkeypatch.setenv(name, value)
+        store = BucketStore("s3://chaos", retry=NEVER_WAITS)
+        assert [store.add({"runs/a": b"x"}) for _ in range(3)] == [1, 0, 1]
+        with pytest.raises(HistoryProblem, match="cannot be written"):
+            store.add({"runs/b": b"x"})
+    assert methods == ["PUT", "HEAD", "HEAD", "PUT", "PUT"]
+
+
+@pytest.mark.slow
+def test_a_lease_is_given_back_to_a_server_that_crashed_meanwhile() -> None:
+    """Else its cluster would count as broken the next night."""
+    with server() as url, contextlib.ExitStack() as stack:
+        database = open_postgres(url, retry=Retry(wait_s=300, sleep=lambda _: stack.enter_context(started_again(url))))
+        stack.callback(database.close)
+        lease = Leases(database).take("eu-1", holder="run 1", lasting=Duration.parse("1h"))
+        crash(url)
+        assert lease is not None
+        assert Leases(database).release("eu-1", token=lease.token)
+
+
+@pytest.mark.slow
+def test_a_free_connection_is_waited_for_and_a_wrong_name_is_not() -> None:
+    """The server takes one connection only, and another job has it."""
+    with server(max_connections=1, superuser_reserved_connections=0) as url:
+        other, said = open_postgres(url, retry=Retry(wait_s=300)), list[str]()
+        open_postgres(url, retry=Retry(wait_s=300, say=said.append, sleep=lambda _: other.close())).close()
+        assert "too many clients" in said[0]
+        with pytest.raises(HistoryProblem, match="does not exist"):
+            open_postgres(url.replace("/postgres?", "/misspelt?"), retry=Retry(wait_s=300, say=said.append))
+        assert all("too many clients" in line for line in said)
