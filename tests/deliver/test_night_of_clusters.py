@@ -114,7 +114,7 @@ class Onlooker:
             self.answers[policy, answer] += 1
         for page in PAGES:
             self.page_s.append(self.pages.get(page).raise_for_status().elapsed.total_seconds())
-        time.sleep(CLUSTERS / 100)
+        time.sleep(CLUSTERS / 100)  # leaves the processor to the jobs
 
 
 def test_nothing_is_lost_or_doubled(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

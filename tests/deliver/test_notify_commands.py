@@ -5,8 +5,6 @@ from __future__ import annotations
 import json
 import signal
 import threading
-import subprocess
-import sys
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
