@@ -25,8 +25,8 @@ from meshkit_chaos.environments.kinds.compose.containers import Container, Proje
 from meshkit_chaos.environments.kinds.compose.deployment import ProjectDeployment, refuse_changed_binary
 from meshkit_chaos.environments.kinds.compose.engine import DockerEngine
 from meshkit_chaos.environments.kinds.compose.lifecycle import ContainerLifecycle
+from meshkit_chaos.environments.kinds.compose.limits import ContainerLimits
 from meshkit_chaos.environments.kinds.compose.links import ContainerLinks
-from meshkit_chaos.environments.kinds.compose.processor import CpuQuotas
 from meshkit_chaos.environments.kinds.compose.programs import variables_for
 from meshkit_chaos.environments.kinds.compose.project import ComposeProject
 from meshkit_chaos.environments.kinds.compose.project_model import BINARIES
@@ -48,6 +48,7 @@ from meshkit_chaos.faults import (
     LeverCall,
     Lift,
     MemberState,
+    MemoryLimit,
     NamedLever,
     Pause,
     Resume,
@@ -96,7 +97,7 @@ class ComposeEnvironment:
         self._lifecycle = ContainerLifecycle(containers, ask=self.check, redactor=self.secrets.redactor)
         ports = {spec.name: ports_of(spec) for spec in state.members}
         self._links = ContainerLinks(containers, ports, folder=folder, image=self._settings.helper_image)
-        self._quotas = CpuQuotas(containers, folder)
+        self._limits = ContainerLimits(containers, folder)
         self._acts = MemberActs(folder, description, dict, self)
 
     def capabilities(self) -> Capabilities:
@@ -197,10 +198,10 @@ class ComposeEnvironment:
 
     async def _change_condition(self, call: Impose | Lift, spec: MemberSpec) -> None:
         match call:
-            case Impose(condition=CpuLimit(share=share)):
-                await self._quotas.impose(spec.name, call.layer, share)
-            case Lift(condition="limit-cpu"):
-                await self._quotas.lift(spec.name, call.layer)
+            case Impose(condition=CpuLimit() | MemoryLimit() as limit):
+                await self._limits.impose(spec.name, call.layer, limit)
+            case Lift(condition="limit-cpu" | "limit-memory"):
+                await self._limits.lift(spec.name, call.layer, call.condition)
             case Impose(condition=NamedLever()) | Lift(condition="named-lever"):
                 await self._acts.change(call, spec)
             case _:
@@ -213,13 +214,13 @@ class ComposeEnvironment:
         found, seen = await self.containers.all(), {}
         for name, spec in self._specs.items():
             counts = links.get(name, {})
-            quotas = self._quotas.seen(name, found[name]) if name in found else {}
+            limits = self._limits.seen(name, found[name]) if name in found else {}
             seen[name] = structs.replace(
                 self._state_of(spec, found.get(name)),
                 layers=tuple(sorted(counts)),
                 counts=counts,
                 membership=listed.get(name, ""),
-                conditions=quotas | await self._acts.seen(spec),
+                conditions=limits | await self._acts.seen(spec),
             )
         return seen
 
@@ -302,7 +303,7 @@ class ComposeEnvironment:
         return (*await self.quiesce(), *(() if self._settings.project else await self._deployment.remove()))
 
     async def close(self) -> None:
-        await self._quotas.close()
+        await self._limits.close()
         await self._client.aclose()
         await self.containers.engine.aclose()
 

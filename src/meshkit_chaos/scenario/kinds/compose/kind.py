@@ -38,7 +38,7 @@ class ComposeKind(EnvironmentKind):
         return (*LIFECYCLE_LEVERS, *LINK_LEVERS, *(MEMBERSHIP_LEVERS if description.membership is not None else ()))
 
     def conditions(self, description: EnvironmentDescription) -> tuple[ConditionName, ...]:
-        return ("limit-cpu", "named-lever") if description.named_levers else ("limit-cpu",)
+        return ("limit-cpu", "limit-memory", *(("named-lever",) if description.named_levers else ()))
 
     def tells_identity(self, description: EnvironmentDescription) -> bool:
         return True

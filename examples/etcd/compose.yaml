@@ -1,0 +1,30 @@
+# Three etcd members, as a team has them for development. Nothing in here is for meshkit-chaos: see etcd-compose.yaml.
+x-etcd: &etcd
+  image: ${ETCD_IMAGE:-quay.io/coreos/etcd:v3.5.21}
+  entrypoint: [etcd]
+  environment:
+    ETCD_DATA_DIR: /data
+    ETCD_LISTEN_CLIENT_URLS: http://0.0.0.0:2379
+    ETCD_LISTEN_PEER_URLS: http://0.0.0.0:2380
+    ETCD_INITIAL_CLUSTER: etcd-1=http://etcd-1:2380,etcd-2=http://etcd-2:2380,etcd-3=http://etcd-3:2380
+    ETCD_LOG_LEVEL: warn
+
+services:
+  etcd-1:
+    <<: *etcd
+    command: --name etcd-1 --advertise-client-urls http://etcd-1:2379 --initial-advertise-peer-urls http://etcd-1:2380
+    volumes: [data-1:/data]
+    ports: ["127.0.0.1:2379:2379"]
+  etcd-2:
+    <<: *etcd
+    command: --name etcd-2 --advertise-client-urls http://etcd-2:2379 --initial-advertise-peer-urls http://etcd-2:2380
+    volumes: [data-2:/data]
+  etcd-3:
+    <<: *etcd
+    command: --name etcd-3 --advertise-client-urls http://etcd-3:2379 --initial-advertise-peer-urls http://etcd-3:2380
+    volumes: [data-3:/data]
+
+volumes:
+  data-1:
+  data-2:
+  data-3:

@@ -1,0 +1,105 @@
+"""Limits on a container's processor and memory: set through the Engine, layer by layer, and measured while they last."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from pathlib import Path
+from typing import Final
+
+from msgspec import Struct
+
+from meshkit_chaos.clock import SystemClock
+from meshkit_chaos.environments.kinds.compose.containers import Container, ProjectContainers
+from meshkit_chaos.environments.kinds.compose.link_rules import layer_key
+from meshkit_chaos.environments.kinds.compose.notes import UndoNotes
+from meshkit_chaos.environments.kinds.compose.resources import LIMIT_SETTINGS, RESOURCES, ResourceUsage, memory_limit
+from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.faults import ConditionName, CpuLimit, MemoryLimit, Reading, condition_name
+
+_MEASURE_EVERY_S: Final = 0.25
+
+
+class _Layer(Struct, frozen=True, kw_only=True):
+    """``before``: the container's own settings."""
+
+    member: str
+    name: str
+    lever: ConditionName
+    limit: float
+    before: dict[str, int]
+
+
+class ContainerLimits:
+    """A limit is part of a container's settings, and outlives its restart. Every method raises EnvironmentProblem."""
+
+    def __init__(self, containers: ProjectContainers, folder: Path) -> None:
+        self._containers, self._engine = containers, containers.engine
+        self._notes = UndoNotes(folder / "limits", _Layer)
+        self._meters: dict[str, asyncio.Task[None]] = {}
+        self._usage: dict[str, tuple[ResourceUsage, ResourceUsage]] = {}
+
+    async def impose(self, member: str, layer: str, condition: CpuLimit | MemoryLimit) -> None:
+        container, lever = await self._containers.needed(member), condition_name(condition)
+        if isinstance(condition, CpuLimit):
+            usage, limit = None, condition.share
+        else:
+            usage = await self._look(container)
+            limit = memory_limit(condition, usage)
+        own = {name: container.facts["HostConfig"][name] for name in LIMIT_SETTINGS}
+        before = next((one.before for one in self._layers(member)), own)
+        self._notes.write(layer_key(member, layer), _Layer(member=member, name=layer, lever=lever, limit=limit, before=before))
+        await self._set(member, lever)
+        self._usage.pop(member, None)
+        if usage is not None:
+            self._usage[member] = (usage, usage)
+        if member not in self._meters or self._meters[member].done():
+            self._meters[member] = asyncio.create_task(self._measure(member, container))
+
+    async def lift(self, member: str, layer: str, lever: ConditionName) -> None:
+        await self._set(member, lever, without=layer)
+        self._notes.forget(layer_key(member, layer))
+
+    def seen(self, member: str, container: Container) -> dict[str, Reading]:
+        """By layer. A limit that no note tells of is there under its own figure, and so part of the fingerprint."""
+        first, last = self._usage.get(member, (ResourceUsage(), ResourceUsage()))
+        readings = {}
+        for lever, resource in RESOURCES.items():
+            limit = resource.limit(container.facts["HostConfig"])
+            layers = [one.name for one in self._layers(member) if one.lever == lever]
+            figures = resource.figures(limit, first, last) | {"processes outside": float(not limit)}
+            readings |= dict.fromkeys(layers, Reading(lever=lever, figures=figures))
+            if limit and not layers:
+                readings[f"{lever} {limit:.12g}"] = Reading(lever=lever)
+        return readings
+
+    async def close(self) -> None:
+        for meter in self._meters.values():
+            meter.cancel()
+        await asyncio.gather(*self._meters.values(), return_exceptions=True)
+
+    def _layers(self, member: str) -> list[_Layer]:
+        return [layer for layer in self._notes.all().values() if layer.member == member]
+
+    async def _set(self, member: str, lever: ConditionName, *, without: str = "") -> None:
+        """The strictest of the layers and the container's own limit."""
+        layers, resource = [one for one in self._layers(member) if one.lever == lever], RESOURCES[lever]
+        if layers and (container := await self._containers.find(member)) is not None:
+            limits = [resource.limit(layers[0].before), *(one.limit for one in layers if one.name != without)]
+            body = resource.update(layers[0].before, min(filter(None, limits), default=0))
+            await self._engine.call("POST", f"{container.path}/update", body=body)
+
+    async def _look(self, container: Container) -> ResourceUsage:
+        stats = await self._engine.get(f"{container.path}/stats", stream=0, **{"one-shot": 1})
+        if not stats or not (usage := ResourceUsage.read(stats, SystemClock().monotonic_ns())).cpu_ns:
+            raise EnvironmentProblem(f"Docker has no statistics of the container {container.id[:12]}: it does not run")
+        return usage
+
+    async def _measure(self, member: str, container: Container) -> None:
+        """Keep the first and the last usage under a limit. In the background: older Engines answer only once a second."""
+        while self._layers(member):
+            with contextlib.suppress(EnvironmentProblem):
+                now = await self._look(container)
+                first, last = self._usage.get(member, (now, now))
+                self._usage[member] = (first if now.cpu_ns >= last.cpu_ns else now, now)  # a restart counts from nought
+            await asyncio.sleep(_MEASURE_EVERY_S)

@@ -1,0 +1,134 @@
+"""A real Docker Engine of the tests' own, in a network namespace of its own, with images made of this machine's programs."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import shutil
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+
+from lab_runs import wait_for
+
+from meshkit_chaos.environments.kinds.compose.link_helpers import RECIPE
+from meshkit_chaos.environments.kinds.process.resolving import find_binary
+from meshkit_chaos.network.kernel import CLONE_NEWNET, OWN_NETWORK, enter
+from meshkit_chaos.scenario.kinds.compose.settings import HELPER_IMAGE
+
+# Its own /run hides any Engine and containerd of the machine. `cat` holds the namespaces while the Engine is restarted.
+_HOLDER = "ip link set lo up && mount -t tmpfs none /run && mount --make-rshared / && echo ready && exec cat"
+
+
+@contextlib.contextmanager
+def in_network_of(pid: int) -> Iterator[None]:
+    """Sockets and processes that this thread makes meanwhile belong to that process's network."""
+    with Path(OWN_NETWORK).open("rb") as home, Path(f"/proc/{pid}/ns/net").open("rb") as there:
+        enter(there.fileno(), CLONE_NEWNET)
+        try:
+            yield
+        finally:
+            enter(home.fileno(), CLONE_NEWNET)
+
+
+def output(*words: object, **options) -> str:
+    done = subprocess.run([*map(str, words)], capture_output=True, text=True, check=False, timeout=300, **options)
+    assert done.returncode == 0, f"{words}: {done.stderr}"
+    return done.stdout
+
+
+class OwnEngine:
+    """``folder`` must have a short path: sockets lie in it."""
+
+    def __init__(self, folder: Path) -> None:
+        self.folder = folder
+        self.variables = {
+            "DOCKER_HOST": f"unix://{folder}/docker.sock",
+            "DOCKER_CONFIG": str(folder / "client"),
+            "ETCD_IMAGE": "local/etcd",
+        }
+        self.holder = subprocess.Popen(
+            ["unshare", "--net", "--mount", "sh", "-c", _HOLDER], stdin=subprocess.PIPE, stdout=subprocess.PIPE
+        )
+        assert self.holder.stdout.readline() == b"ready\n"
+        self.inside = ("nsenter", f"--target={self.holder.pid}", "--net", "--mount")
+        (folder / "daemon.json").write_text('{"shutdown-timeout": 1}')
+        self._daemon: subprocess.Popen[bytes] | None = None
+
+    def start(self, *options: str) -> None:
+        places = {"config-file": "daemon.json", "data-root": "data", "exec-root": "exec", "pidfile": "pid"}
+        options += tuple(f"--{option}={self.folder / name}" for option, name in places.items())
+        with (self.folder / "log").open("ab") as log:
+            words = [*self.inside, "dockerd", f"--host={self.variables['DOCKER_HOST']}", *options]
+            self._daemon = subprocess.Popen(words, stdout=log, stderr=log)
+        wait_for(self._answers, within=300, what="the Engine answers")
+
+    def _answers(self) -> bool:
+        assert self._daemon.poll() is None, (self.folder / "log").read_text()[-2000:]
+        with contextlib.suppress(AssertionError):
+            return (self.folder / "docker.sock").exists() and bool(self.docker("version"))
+        return False
+
+    def stop(self) -> None:
+        if self._daemon is not None:
+            self._daemon.terminate()
+            self._daemon.wait(120)
+            self._daemon = None
+
+    def end(self) -> None:
+        self.stop()
+        self.holder.communicate()
+        shutil.rmtree(self.folder)
+
+    def docker(self, *words: object) -> str:
+        others = {name: text for name, text in os.environ.items() if not name.startswith("DOCKER_")}
+        return output("docker", *words, env=others | self.variables)
+
+    def make_images(self) -> None:
+        """The helper by its own recipe's script; etcd without a shell or anything else."""
+        output("sh", RECIPE / "gather.sh", self.folder / "root")
+        self._import(HELPER_IMAGE)
+        self.image_of("busybox")
+        self.image_of("etcd")
+
+    def image_of(self, program: str) -> None:
+        """``local/PROGRAM``, with the libraries that it needs."""
+        root, path = self.folder / "root", find_binary(program)
+        (root / "bin").mkdir(parents=True)
+        shutil.copy(path, root / "bin")
+        for word in subprocess.run(["ldd", path], capture_output=True, text=True, check=False).stdout.split():
+            if word.startswith("/"):
+                output("cp", "--parents", "--dereference", word, root)
+        self._import(f"local/{program}")
+
+    def _import(self, image: str) -> None:
+        output("tar", "-C", self.folder / "root", "-cf", self.folder / "root.tar", ".")
+        self.docker("import", self.folder / "root.tar", image)
+        shutil.rmtree(self.folder / "root")
+
+    def container(self, service: str) -> str:
+        (found,) = self.docker("ps", "-aq", f"--filter=label=com.docker.compose.service={service}").split()
+        return found
+
+    def things(self) -> list[str]:
+        """Containers, networks and volumes; and rules. Looked up without the tool."""
+        found = self.docker("ps", "--all", "--format={{.Names}} {{.State}}").splitlines()
+        found += self.docker("network", "ls", "--filter=type=custom", "--format={{.Name}}").split()
+        return sorted([*found, *self.docker("volume", "ls", "--quiet").split(), *self.rules()])
+
+    def rules(self) -> list[str]:
+        """Queues and nftables tables other than Docker's own, in the Engine's namespace and in those of its containers."""
+        each = (
+            f"for n in /proc/self/ns/net {self.folder}/exec/netns/*; do nsenter --net=$n sh -c 'tc qdisc; nft list tables inet'"
+        )
+        return [line for line in output(*self.inside, "sh", "-c", f"{each}; done; true").splitlines() if "noqueue" not in line]
+
+    def clear(self) -> None:
+        """So that a test that failed troubles no other."""
+        if self._daemon is None:
+            self.start()
+        if containers := self.docker("ps", "--all", "--quiet").split():
+            self.docker("rm", "--force", "--volumes", *containers)
+        self.docker("network", "prune", "--force")
+        if volumes := self.docker("volume", "ls", "--quiet").split():
+            self.docker("volume", "rm", *volumes)

@@ -1,0 +1,55 @@
+"""The conformance kit on real containers. ``MESHKIT_CHAOS_COMPOSE=all`` tries every rule on every fault."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+from collections.abc import Iterable
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+from small_project import COMPOSE, TWO, chattering, deployed
+
+from meshkit_chaos import conformance as kit
+from meshkit_chaos.faults import CATALOGUE
+
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("engine"), pytest.mark.timeout(1800)]
+ALL = os.environ.get("MESHKIT_CHAOS_COMPOSE") == "all"
+BUSY = COMPOSE.replace("sleep 9999 & wait", "while :; do seq 20000 >/dev/null; sleep 0.1; done")
+PARAMETERS = {
+    "cpu-pressure": {"share": "1%"},
+    "packet-loss": {"loss": "50%", "burst": 2.0},
+    "bandwidth": {"rate": "64kbit"},
+    "port-blocked": {"port": "gossip"},
+}
+
+
+async def hold_all(folder: Path, faults: Iterable[str | None]) -> None:
+    """On one deployment: each rule leaves the members as they were, and that of teardown comes last."""
+    async with deployed(folder, TWO, BUSY) as environment, chattering(environment):
+        await environment._links.stand_by()
+        shared = kit.Case(
+            open=lambda: contextlib.nullcontext(environment),
+            elsewhere=lambda _, calls: kit.undo_elsewhere(folder / "environment", calls),
+        )
+        for fault in faults:
+            case = replace(shared, fault=CATALOGUE[fault], parameters=PARAMETERS.get(fault, {})) if fault else shared
+            checks = [check for check in kit.checks(case) if ALL or not fault or check.name == "it is seen to bite"]
+            assert checks
+            for check in sorted(checks, key=lambda check: "teardown" in check.name):
+                await check.work(case)
+                for call in case.fault.revert(case.aim(environment)) if case.fault else ():
+                    await environment.pull(call)
+
+
+def test_containers_keep_the_rules_of_an_environment(tmp_path: Path) -> None:
+    """Every lever acts on its member alone, twice is once, another process undoes it, and teardown leaves nothing."""
+    asyncio.run(hold_all(tmp_path, [None]))
+
+
+def test_faults_keep_their_rules_on_containers(tmp_path: Path) -> None:
+    """All that need no netem; those of links first, since the chatter does not outlive a restart."""
+    links = ("partition", "packet-loss", "bandwidth", "dns-failure", "udp-blocked", "port-blocked")
+    asyncio.run(hold_all(tmp_path, [*links, "cpu-pressure", "pause", "kill", "stop", "restart", "rolling-restart"]))

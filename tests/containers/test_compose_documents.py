@@ -1,0 +1,117 @@
+"""What is decided about a compose project without any Engine: its document, the run's own project, which Compose will do."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import aclosing
+from pathlib import Path
+
+import pytest
+from small_project import MESH, SCENARIOS, STAGING, write_project
+
+from meshkit_chaos.cli.app import run
+from meshkit_chaos.environments.kinds.compose.containers import Container
+from meshkit_chaos.environments.kinds.compose.engine import DockerEngine
+from meshkit_chaos.environments.kinds.compose.needs import QUEUES_OF
+from meshkit_chaos.environments.kinds.compose.programs import find_compose
+from meshkit_chaos.environments.kinds.compose.project_model import ServiceChanges, isolated, services_of
+from meshkit_chaos.environments.kinds.compose.routes import EngineLocation
+from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.faults import CATALOGUE
+
+
+@pytest.mark.parametrize(
+    ("mesh", "said"),
+    [
+        (MESH.replace("files: [compose.yaml]", "profiles: [a]"), "expected one of files and project, got none"),
+        (MESH.replace("replicas: 3", "replica: 3"), "did you mean"),
+        (MESH.replace("{web: 8080, gossip: 7946}", "[web]"), "the ports of kind: compose have numbers"),
+        (MESH + "env: {DATA: '${member.dir}'}", "member.dir"),
+        (MESH + "network: isolated", "does not fit kind: compose"),
+        (MESH + "dependencies: [{name: node-1}]", "'node-1' is named twice"),
+        (MESH + "clients: [{name: load, ports: [web]}]", "the ports of a service have numbers"),
+        (STAGING + "env: {A: b}", "does not fit a project that already runs"),
+    ],
+    ids=lambda text: "" if "\n" in text else text,
+)
+def test_lint_tells_what_does_not_fit(tmp_path: Path, capsys: pytest.CaptureFixture[str], mesh: str, said: str) -> None:
+    """Each mistake is an error, in words."""
+    write_project(tmp_path, mesh)
+    assert run(["lint", str(tmp_path / "mesh.yaml")]) != 0
+    assert said in "".join(capsys.readouterr())
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "said"),
+    [
+        ("fault: kill", "fault: disk-full", "not done to containers"),
+        ("need: all", "need: all, from: load", "none runs inside a container"),
+        ("delay: 50ms", "delay: 50ms, jitter: 5ms, distribution: pareto", "a jitter that is pareto"),
+    ],
+)
+def test_what_containers_cannot_do_is_refused(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], old: str, new: str, said: str
+) -> None:
+    """From the documents alone."""
+    write_project(tmp_path, MESH + "clients: [{name: load}]")
+    (tmp_path / "chaos-scenarios.yaml").write_text(SCENARIOS.replace(old, new))
+    run(["lint", str(tmp_path / "chaos-scenarios.yaml")])
+    assert said in "".join(capsys.readouterr())
+
+
+def test_replicas_become_services_that_others_wait_for() -> None:
+    """Each answers to its own name and to the service's, whatever scale the file gives."""
+    healthy = {"condition": "service_healthy"}
+    node = {"deploy": {"replicas": 5}, "networks": {"default": None}}
+    model = {"services": {"node": node, "load": {"depends_on": {"node": healthy}}}}
+    services = isolated(model, "own", dict.fromkeys(("node-1", "node-2"), ServiceChanges(publish=(80,))))["services"]
+    assert services["load"]["depends_on"] == {"node": healthy, "node-2": healthy}
+    for service, member in (("node", "node-1"), ("node-2", "node-2")):
+        assert (services[service]["networks"]["default"]["aliases"], services[service]["deploy"]) == (["node", member], {})
+        assert [port["host_ip"] for port in services[service]["ports"]] == ["127.0.0.1"]
+
+
+@pytest.mark.parametrize(("member", "said"), [("nod", "no service for nod"), ("node", "has 3 replicas")])
+def test_a_member_is_exactly_one_container(member: str, said: str) -> None:
+    """Neither none nor several."""
+    with pytest.raises(EnvironmentProblem, match=said):
+        services_of({"services": {"node": {"scale": 3}}}, [member])
+
+
+def test_another_machines_loopback_is_no_route() -> None:
+    """The same port on this machine would be somebody else's."""
+    network = {"Networks": {}, "Ports": {"80/tcp": [{"HostIp": "127.0.0.1", "HostPort": "4000"}]}}
+    container = Container({"NetworkSettings": network, "HostConfig": {"NetworkMode": "default"}})
+    routes = [EngineLocation(host=host, direct=False).route(container, 80) for host in ("127.0.0.1", "engine.example")]
+    assert routes == [("127.0.0.1", 4000), None]
+
+
+def test_every_fault_of_links_is_known_to_drop_or_to_queue() -> None:
+    """A new one must say what it needs of the kernel."""
+    dropping = {"partition", "packet-loss", "dns-failure", "udp-blocked", "port-blocked"}
+    assert {kind for kind, fault in CATALOGUE.items() if "shape" in fault.pulls} == dropping | QUEUES_OF.keys()
+
+
+def test_the_plugin_comes_first_and_version_1_is_refused(tmp_path: Path) -> None:
+    """Programs that only tell their version stand in for them."""
+
+    def found_after(program: str, version: str) -> tuple[str, ...]:
+        (tmp_path / program).write_text(f"#!/bin/sh\necho {version}\n")
+        (tmp_path / program).chmod(0o755)
+        return asyncio.run(find_compose({"PATH": str(tmp_path)}))
+
+    with pytest.raises(EnvironmentProblem, match=r"is version 1\.29\.2.*expected version 2 or later"):
+        found_after("docker-compose", "1.29.2")
+    assert found_after("docker-compose", "10.0.1") == ("docker-compose",)
+    assert found_after("docker", "v2.40.3") == ("docker", "compose")
+
+
+def test_an_engine_that_is_not_there_is_named(tmp_path: Path) -> None:
+    """With its address."""
+
+    async def ask() -> None:
+        async with aclosing(DockerEngine({"DOCKER_HOST": f"unix://{tmp_path}/no.sock"})) as engine:
+            await engine.get("/info")
+
+    with pytest.raises(EnvironmentProblem, match=r"Engine at unix://.*/no\.sock does not answer"):
+        asyncio.run(ask())

@@ -1,0 +1,86 @@
+"""The etcd pack, unchanged, on the containers of ``examples/etcd``. ``MESHKIT_CHAOS_COMPOSE=all`` runs all without netem."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import re
+from pathlib import Path
+
+import pytest
+from lab_runs import Corner
+from own_engine import OwnEngine
+from small_project import ROOT, deployed, write_project
+
+from meshkit_chaos.faults import Join, Leave
+from meshkit_chaos.run.undoing import differences
+
+pytestmark = [pytest.mark.slow, pytest.mark.lab, pytest.mark.usefixtures("engine")]
+PACK, EXAMPLE = ROOT / "src/meshkit_chaos/packs/etcd", ROOT / "examples/etcd"
+MESH, COMPOSE = ((EXAMPLE / name).read_text("utf-8") for name in ("etcd-compose.yaml", "compose.yaml"))
+FILES = {
+    text.split()[0]: file
+    for file in (PACK / "chaos-scenarios.yaml", PACK / "chaos-scenarios-network.yaml")
+    for text in file.read_text("utf-8").split("\n  - id: ")[1:]
+    if not re.search("fault: (latency|corruption|duplication|reordering)", text)
+}
+ALL = os.environ.get("MESHKIT_CHAOS_COMPOSE") == "all"
+PROMETHEUS = """
+services:
+  prometheus:
+    image: local/prometheus
+    command: [prometheus, --config.file=/scraping.yml, --storage.tsdb.path=/data]
+    volumes: [./scraping.yml:/scraping.yml]
+"""
+SCRAPING = """
+global: {scrape_interval: 500ms}
+scrape_configs: [{job_name: etcd, static_configs: [{targets: ["etcd-1:2379", "etcd-2:2379", "etcd-3:2379"]}]}]
+"""
+ASKING = """
+dependencies:
+  - name: prometheus
+    ports: {web: 9090}
+    ready: {http: {url: "http://prometheus:9090/api/v1/query?query=sum(up)", path: data.result.0.value.1, equals: "3"}}
+metrics:
+  prometheus: {url: "http://prometheus:9090", every: 500ms, member_value: "${member.host}:${member.port.client}"}
+"""
+
+
+def assert_as_on_processes(corner: Corner, scenario: str, environment: Path) -> None:
+    fails = re.search(rf"^\| `{scenario}` \| \**fail", (PACK / "README.md").read_text("utf-8"), re.MULTILINE)
+    words = ("run", scenario, f"--file={FILES[scenario]}", f"--env={environment}", "--out=out", "--seed=7")
+    code, printed, said = corner.command(*words, within=300)
+    assert code == (1 if fails else 0), said + printed
+
+
+@pytest.mark.parametrize("scenario", FILES if ALL else ["leader-isolated"])
+def test_the_pack_has_the_verdicts_of_its_page(corner: Corner, scenario: str) -> None:
+    """In an image that has no shell."""
+    assert_as_on_processes(corner, scenario, EXAMPLE / "etcd-compose.yaml")
+
+
+def test_metrics_come_from_the_projects_own_prometheus(corner: Corner, engine: OwnEngine) -> None:
+    """It is added by a second compose file, and called by its service's name."""
+    engine.image_of("prometheus")
+    mesh = MESH.partition("\nmetrics:")[0].replace("[compose.yaml]", "[compose.yaml, compose.chaos.yaml]") + ASKING
+    write_project(corner.folder, mesh, COMPOSE)
+    (corner.folder / "compose.chaos.yaml").write_text(PROMETHEUS)
+    (corner.folder / "scraping.yml").write_text(SCRAPING)
+    assert_as_on_processes(corner, "leader-killed", corner.folder / "mesh.yaml")
+
+
+def test_a_member_leaves_and_joins_as_a_new_one(tmp_path: Path, engine: OwnEngine) -> None:
+    """Its container and its volume are made anew; twice is once."""
+
+    async def work() -> None:
+        async with deployed(tmp_path, MESH, COMPOSE) as mesh:
+            before = await mesh.observe()
+            for _ in range(2):
+                await mesh.pull(Leave("etcd-2"))
+            assert differences(before, await mesh.observe()) == ("etcd-2 is down", "etcd-2 is no member")
+            assert len(engine.docker("volume", "ls", "--quiet").split()) == 2
+            for _ in range(2):
+                await mesh.pull(Join("etcd-2"))
+            assert differences(before, await mesh.observe()) == ()
+
+    asyncio.run(work())

@@ -1,0 +1,112 @@
+"""What really becomes of packets between containers, counted at their sockets."""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+from pathlib import Path
+
+import pytest
+from lab_runs import wait_for
+from own_engine import OwnEngine
+from small_project import SERVER, TWO, arrivals, deployed, shaping
+
+from meshkit_chaos.environments.kinds.compose.link_helpers import HELPER_LABEL
+from meshkit_chaos.faults import Kill, LinkPolicy, Start, Unshape
+from meshkit_chaos.slo import Ratio
+
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("engine")]
+CUT = LinkPolicy(cut=True)
+LIFT = Unshape(member="node-1", layer="trial")
+HARDENED = f"""
+services:
+  node:{SERVER}
+    read_only: true
+    cap_drop: [ALL]
+    user: "1000"
+    networks: [back, front]
+networks:
+  back: {{internal: true}}
+  front: {{enable_ipv6: true, ipam: {{config: [{{subnet: "fd00:c4a0::/64"}}]}}}}
+"""
+
+
+def helpers(engine: OwnEngine) -> list[str]:
+    return engine.docker("ps", "--all", "--quiet", f"--filter=label={HELPER_LABEL}").split()
+
+
+def test_a_cut_is_of_one_link_in_all_networks_and_outlives_restarts(tmp_path: Path, engine: OwnEngine) -> None:
+    """On hardened containers in two networks, IPv6 included; the two are started in an order that swaps their addresses."""
+
+    async def work() -> None:
+        async with deployed(tmp_path, compose=HARDENED) as mesh:
+            assert all([await arrivals(mesh, network=network, quiet_s=0.6) for network in range(3)])
+            await mesh.pull(shaping(CUT))
+            assert [await arrivals(mesh, network=network) for network in range(3)] == [[], [], []]
+            assert len(await arrivals(mesh, "node-2", "node-1")) == len(await arrivals(mesh, "node-1", "node-3")) == 20
+            rights = "{{.HostConfig.CapAdd}} {{.HostConfig.CapDrop}} {{.HostConfig.Privileged}}"
+            assert engine.docker("inspect", "--format", rights, helpers(engine)[0]) == "[NET_ADMIN] [ALL] false\n"
+
+            found = await mesh.containers.all()
+            pair = sorted(("node-1", "node-2"), key=lambda name: found[name].addresses, reverse=True)
+            for call in (*map(Kill, pair), *map(Start, pair)):
+                await mesh.pull(call)
+                assert (await mesh.observe())["node-1"].layers == ("trial",)
+            assert await arrivals(mesh) == []
+            await mesh.pull(LIFT)
+            assert len(await arrivals(mesh)) == 20
+            assert (engine.rules(), helpers(engine)) == ([], [])
+
+    asyncio.run(work())
+
+
+def test_loss_bursts_rate_and_dns_are_as_asked_for(tmp_path: Path, engine: OwnEngine) -> None:
+    """Shares and times at the receiver are those of the policy, and only the target of a DNS failure resolves no name."""
+
+    def resolves(service: str) -> bool:
+        asked = "timeout 1 nslookup -type=a node-1. >/dev/null; echo $?"
+        return engine.docker("exec", engine.container(service), "busybox", "sh", "-c", asked) == "0\n"
+
+    async def work() -> None:
+        async with deployed(tmp_path, TWO) as mesh:
+            for burst, in_a_row in ((1.0, 4 / 3), (4.0, 4)):
+                await mesh.pull(shaping(LinkPolicy(loss=Ratio(0.25), loss_burst=burst, only="udp")))
+                came = sorted(number for number, _ in await arrivals(mesh, count=4000))
+                gaps = [after - before - 1 for before, after in itertools.pairwise(came) if after > before + 1]
+                assert len(came) == pytest.approx(3000, abs=170)
+                assert sum(gaps) / len(gaps) == pytest.approx(in_a_row, rel=0.15)
+                counts = (await mesh.observe())["node-1"].counts["trial"]
+                assert (counts.seen, counts.dropped) == (4000, 4000 - len(came))
+
+            await mesh.pull(shaping(LinkPolicy(rate=20_000)))
+            assert max(took for _, took in await arrivals(mesh, count=22)) > 0.25  # 13 pass at once, the rest 50 ms apart
+            assert (await mesh.observe())["node-1"].counts["trial"].delayed
+
+            await mesh.pull(shaping(LinkPolicy(cut=True, only="dns", port_of=("node-1",))))
+            assert (resolves("node"), resolves("node-2")) == (False, True)
+
+    asyncio.run(work())
+
+
+def test_rules_end_at_their_deadline_without_anybody(tmp_path: Path, engine: OwnEngine) -> None:
+    """Helpers take their rules back and go; where they were killed, the kernel lets packets pass, and the rest is told."""
+
+    async def work() -> None:
+        async with deployed(tmp_path, TWO) as mesh:
+            await mesh.pull(shaping(CUT))
+            await mesh.pull(shaping(LinkPolicy(cut=True, rate=10**6), lasting="2s"))
+            assert engine.rules()
+            wait_for(lambda: not helpers(engine), within=60, what="the helpers end")
+            assert engine.rules() == []
+
+            await mesh.pull(shaping(CUT))
+            await mesh.pull(shaping(CUT, lasting="2s"))
+            engine.docker("kill", *helpers(engine))
+            async with asyncio.timeout(60):
+                while not await arrivals(mesh):
+                    pass
+            assert (await mesh.observe())["node-1"].layers == ("trial (in part)",)
+            await mesh.pull(LIFT)
+            assert (engine.rules(), (await mesh.observe())["node-1"].layers) == ([], ())
+
+    asyncio.run(work())
