@@ -113,9 +113,11 @@ def test_a_limit_of_memory_kills_who_wants_more(tmp_path: Path, engine: OwnEngin
             before = await mesh.observe()
             await mesh.pull(Impose(member="node", condition=MemoryLimit(more=2**24), layer="trial", lasting=Duration(0)))
             assert status_of_a_greedy_program() == "137"
+            felt = 0.0
             async with asyncio.timeout(30):
-                while not (await mesh.observe())["node"].conditions["trial"].figures["times at the limit"]:
+                while not felt:
                     await asyncio.sleep(0.2)
+                    felt = (await mesh.observe())["node"].conditions["trial"].figures["times at the limit"]
             await mesh.pull(Lift(member="node", condition="limit-memory", layer="trial"))
             assert (status_of_a_greedy_program(), await mesh.observe()) == ("0", before)
             await mesh.pull(Kill("node"))

@@ -86,7 +86,7 @@ class _Memory:
 
     def update(self, before: HostConfig, limit: float) -> dict[str, int]:
         if limit == self.limit(before):
-            return {"Memory": before["Memory"] or _ENDLESS_MEMORY, "MemorySwap": before["MemorySwap"] or -1}
+            return {name: before[name] if before[name] > 0 else _ENDLESS_MEMORY for name in ("Memory", "MemorySwap")}
         return {"Memory": round(limit), "MemorySwap": round(limit) + _SWAP}
 
     def figures(self, limit: float, first: ResourceUsage, last: ResourceUsage) -> dict[str, float]:
