@@ -128,7 +128,8 @@ def _conditions(ask: Ask, few: list[str] | None) -> tuple[str, dict[str, Any]]:
     }
     conditions = [text for text, holds in wanted.items() if holds]
     for n, (key, value) in enumerate(ask.subject.items()):
-        conditions.append(f"(SELECT value FROM subjects WHERE invocation = results.invocation AND key = :key{n}) = :value{n}")
+        # compared outside of the brackets, PostgreSQL would expect it to be rare, and read all results instead of the newest
+        conditions.append(f"(SELECT value = :value{n} FROM subjects WHERE invocation = results.invocation AND key = :key{n})")
         values |= {f"key{n}": key, f"value{n}": value}
     return " AND ".join(conditions) or "TRUE", values
 

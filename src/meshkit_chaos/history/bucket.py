@@ -94,7 +94,7 @@ class BucketStore:
         try:
             yield
         except (BaseError, FileNotFoundError, PermissionError) as error:
-            cause = " ".join(str(error).split())[:300]
+            cause = " ".join(str(error).partition("Debug source:")[0].split())[:300]
             problem = HistoryAway if _AWAY.search(str(error)) else HistoryProblem
             raise problem(
                 f"{self._url} cannot be {done}: {cause}",
