@@ -63,7 +63,7 @@ class ContainerLimits:
     def seen(self, member: str, container: Container) -> dict[str, Reading]:
         """By layer. A limit that no note tells of is there under its own figure, and so part of the fingerprint."""
         first, last = self._usage.get(member, (ResourceUsage(), ResourceUsage()))
-        readings = {}
+        readings: dict[str, Reading] = {}
         for lever, resource in RESOURCES.items():
             limit = resource.limit(container.facts["HostConfig"])
             layers = [one.name for one in self._layers(member) if one.lever == lever]
