@@ -30,6 +30,13 @@ DEPLOYMENT = [
 """The n-th event of a kind, and within how many seconds after it the blow comes."""
 
 
+def reach(run: LabRun, kind: type, number: int = 1) -> None:
+    """Wait for the n-th event of a kind as long as the run lasts: on a busy machine, containers take their time."""
+    while sum(isinstance(entry.event, kind) for entry in run.entries()) < number:
+        assert run.process.poll() is None, run.said()
+        let_pass(0.03)
+
+
 def recovered(run: LabRun) -> tuple[int, str]:
     code, printed, said = run.corner.command("recover", str(run.out), within=180)
     return code, printed + said
@@ -53,9 +60,7 @@ def strike(corner: Corner, seed: int, moments: list[tuple[type, int, float]]) ->
     """Kill the runner, the watchdog or both. Only after both does anybody have to run ``recover``."""
     kind, number, within = moments[seed % len(moments)]
     run = corner.run("everything", out=f"out-{seed}")
-    if kind is not ev.DeployIntended:
-        run.reached(ev.DeployDone)  # each wait has its own patience
-    run.reached(kind, number=number)
+    reach(run, kind, number)
     let_pass(random.Random(seed).uniform(0, within))
     victims = [(run.process.pid,), (run.process.pid, run.watchdog), (run.watchdog,)][(seed + seed // len(moments)) % 3]
     kill(*victims)
@@ -63,7 +68,7 @@ def strike(corner: Corner, seed: int, moments: list[tuple[type, int, float]]) ->
     if len(victims) == 2:
         code, said = recovered(run)
         assert code == 0, f"seed {seed}: {said}"
-    wait_for(lambda: not corner.alive(), within=180, what=corner.left)
+    wait_for(lambda: let_pass(0.1) or not corner.alive(), within=180, what=corner.left)
 
 
 @pytest.mark.parametrize("seed", range(BLOWS))
@@ -89,7 +94,7 @@ def test_an_engine_that_restarts_in_mid_run_leaves_no_pass_and_nothing_else(corn
     write_project(corner.folder)
     be_impatient(corner)
     run = corner.run("crash")
-    run.reached(ev.FaultInjected)
+    reach(run, ev.FaultInjected)
     engine.stop()
     engine.start()
     assert run.ended(within=180) != 0
@@ -101,7 +106,7 @@ def test_recover_cleans_up_after_a_reboot_on_the_engine_of_the_run(corner: Corne
     """While the Engine is down it says what may be left; afterwards it removes that, whatever ``DOCKER_HOST`` is by then."""
     write_project(corner.folder)
     run = corner.run("crash")
-    run.reached(ev.FaultInjected)
+    reach(run, ev.FaultInjected)
     kill(run.process.pid, run.watchdog)
     run.ended()
     engine.docker("rm", engine.container("node"))  # which leaves its anonymous volume
@@ -122,7 +127,7 @@ def test_a_container_that_somebody_removes_is_told_exactly(corner: Corner, engin
     with staging(corner.folder) as compose:
         be_impatient(corner)
         run = corner.run("crash")
-        run.reached(ev.FaultInjected)
+        reach(run, ev.FaultInjected)
         engine.docker("rm", "--volumes", "staging-node-3")
         assert run.ended(within=180) == 3
         assert "no container for node-3: somebody else has removed it" in run.said()

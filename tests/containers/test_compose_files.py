@@ -131,7 +131,7 @@ def test_the_hosts_network_is_never_shaped(corner: Corner, engine: OwnEngine) ->
     compose = f"services:\n  node:{SERVER}    network_mode: host\n"
     write_project(corner.folder, MESH, compose)
     run = corner.run("everything")
-    assert run.ended() == 2
+    assert run.ended(within=180) == 2
     assert "its network is not its own (network_mode: host)" in run.said()
 
     async def work() -> None:
