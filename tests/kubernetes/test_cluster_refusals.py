@@ -91,6 +91,7 @@ async def lacks(world: World, *faults: str, **keys: Any) -> str:
     return "; ".join(reasons)
 
 
+@pytest.mark.slow
 @in_loop
 async def test_what_the_cluster_lacks_is_named(tmp_path: Path) -> None:
     """All at once, and only for the faults that need it."""
@@ -99,8 +100,11 @@ async def test_what_the_cluster_lacks_is_named(tmp_path: Path) -> None:
         assert re.search("Chaos Mesh is not installed: kill, links.*cannot resize.*metrics-server is not installed", said)
         assert re.search("violates PodSecurity.*give `pause_helper` a `namespace`", await lacks(world, "pause"))
         assert await lacks(world, "rolling-restart") == ""
+        world.cluster.behaviour.chaos_mesh = "webhook down"
+        assert re.search("admit a PodChaos: failed calling webhook.*a NetworkChaos", await lacks(world, "kill", "latency"))
 
 
+@pytest.mark.slow
 @in_loop
 async def test_a_mesh_that_is_not_as_the_document_says_is_refused(tmp_path: Path) -> None:
     """So is a fault that would reach the node, or could not be undone."""
@@ -114,6 +118,8 @@ async def test_a_mesh_that_is_not_as_the_document_says_is_refused(tmp_path: Path
         )
         assert "has no limit of cpu" in await lacks(world, "cpu-pressure")
         assert "no statefulset etcd in namespace other" in await lacks(world, "kill", namespace="other")
+        with pytest.raises(EnvironmentProblem, match="no statefulset etcd in namespace other"):
+            await world.open(namespace="other").observe()
 
 
 @in_loop

@@ -120,7 +120,7 @@ async def test_a_replaced_pod_is_no_longer_cut(tmp_path: Path, replaced: str) ->
     async with world_in(tmp_path) as world:
         mesh = world.open()
         await mesh.pull(CUT)
-        assert (await mesh.observe())["etcd-0"].layers == ("cut",)
+        assert [state.layers for state in (await mesh.observe()).values()] == [("cut",), (), ()]
         await mesh.pull_together((Stop(replaced), Start(replaced)), lasting=MINUTE)
         assert {"type": "AllInjected", "status": "True"} in world.cluster.objects.all("NetworkChaos")[0]["status"]["conditions"]
         (layer,) = (await mesh.observe())["etcd-0"].layers

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import asyncio
 import sys
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
 
+import httpx2
 import pytest
 from kube_world import (
     MINUTE,
@@ -17,6 +19,10 @@ from kube_world import (
     written,
 )
 
+from meshkit_chaos.clock import SystemClock
+from meshkit_chaos.environments.kinds.kubernetes.client.connection import ApiConnection
+from meshkit_chaos.environments.kinds.kubernetes.client.kubeconfig import ClusterEntry, KubeContext, UserEntry
+from meshkit_chaos.environments.kinds.kubernetes.client.pod_proxy import PodProxy
 from meshkit_chaos.environments.kinds.process.certificates.authority import Validity, issue, new_authority
 from meshkit_chaos.faults import (
     Kill,
@@ -125,3 +131,29 @@ async def test_directly_a_member_is_asked_at_the_address_of_its_pod(tmp_path: Pa
         assert (await world.open(reach="direct").check("etcd-1", by_name, MINUTE)).ok
         assert (await world.open().check("etcd-1", HttpCheck(url=url), MINUTE)).ok
         assert {right.resource for right in world.cluster.server.asked} == {"statefulsets", "pods"}
+
+
+@in_loop
+async def test_a_connection_to_the_proxy_outlives_an_answer_that_nobody_reads() -> None:
+    """Also one that came too late: else each probe would cost a handshake, and a far cluster would never answer in time."""
+    connections, arrived, released = set(), asyncio.Event(), asyncio.Event()
+
+    async def answer(_: Request) -> Answer:
+        connections.add(asyncio.current_task())
+        arrived.set()
+        await released.wait()
+        return Answer(body=b"unread")
+
+    async with serving(answer) as url:
+        context = KubeContext(name="far", cluster=ClusterEntry(server=url), user=UserEntry())
+        proxy, request = PodProxy(connection := ApiConnection(lambda: context, SystemClock())), httpx2.Request("GET", url)
+        late = asyncio.create_task(proxy.send("mesh", "etcd-0", request))
+        await arrived.wait()
+        late.cancel()
+        await asyncio.wait([late])
+        released.set()
+        await asyncio.gather(*proxy._abandoned)
+        for _ in range(2):
+            await (await proxy.send("mesh", "etcd-0", request)).aclose()
+        await connection.close()
+    assert len(connections) == 1

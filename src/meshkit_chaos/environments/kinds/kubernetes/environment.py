@@ -89,6 +89,7 @@ class KubernetesEnvironment:
         api, mesh, pods = self.scope.api, self.scope.mesh, self.scope.pods
         try:
             needs = needs_of(self._description, mesh.seen_from(inside=api.connection.context.inside), [plan.scenario])
+            await self.scope.lease.refuse_if_held()
             reasons = await cluster_lacks(api, mesh, needs)
             if not reasons and await pods.workload() is not None:
                 await self.scope.lease.take(self._clean_up_after_others)

@@ -66,6 +66,11 @@ class NamespaceLease:
                 raise
             raise self._busy("another run, which came a moment earlier") from None
 
+    async def refuse_if_held(self) -> None:
+        """One request, for those who ask again and again. That it may not be read is told later, with all other rights."""
+        with contextlib.suppress(ApiRefusal):
+            self._refuse_held(await self._api.get(self._path))
+
     def _refuse_held(self, lease: Object) -> None:
         if (holder := at(lease, "spec.holderIdentity")) != self._holder and seconds_left(lease, self._api.now()):
             raise self._busy(holder)

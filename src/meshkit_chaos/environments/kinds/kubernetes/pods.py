@@ -125,9 +125,17 @@ class WorkloadPods:
             self._selector = label_selector(found["spec"]["selector"])
         return found
 
+    @property
+    def missing(self) -> str:
+        """What to say where there is no such workload."""
+        mesh, server = self._mesh, self._api.connection.context.cluster.server
+        return f"there is no {mesh.workload_kind} {mesh.workload} in namespace {mesh.namespace} of {server}"
+
     async def look(self) -> dict[str, MemberPod]:
         """Of the members that have a pod now."""
         if not self._selector and await self.workload() is None:
+            if self._mesh.deploy is None:
+                raise EnvironmentProblem(self.missing)
             return {}
         return self._assign(await self._api.items(PODS.path(self._mesh.namespace), self._selector))
 
@@ -139,8 +147,7 @@ class WorkloadPods:
 
     async def until(self, member: str, holds: Callable[[MemberPod | None], bool]) -> None:
         if not self._selector and await self.workload() is None:
-            mesh = self._mesh
-            raise EnvironmentProblem(f"there is no {mesh.workload_kind} {mesh.workload} in namespace {mesh.namespace}")
+            raise EnvironmentProblem(self.missing)
         selector = {"labelSelector": self._selector}
         await self._api.until(PODS.path(self._mesh.namespace), selector, lambda pods: holds(self._assign(pods).get(member)))
 

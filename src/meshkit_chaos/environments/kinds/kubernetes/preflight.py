@@ -7,12 +7,14 @@ from collections.abc import Collection, Iterator
 from meshkit_chaos.environments.kinds.kubernetes.client.api import DRY_RUN, ApiRefusal, KubeApi
 from meshkit_chaos.environments.kinds.kubernetes.client.resources import (
     ACCESS_REVIEWS,
+    NETWORK_CHAOS,
     POD_CHAOS,
     POD_METRICS,
     PODS,
     Object,
     at,
 )
+from meshkit_chaos.environments.kinds.kubernetes.levers.chaos_objects import selecting
 from meshkit_chaos.environments.kinds.kubernetes.levers.limits import cannot_limit
 from meshkit_chaos.environments.kinds.kubernetes.levers.pausing import helper_pod
 from meshkit_chaos.environments.kinds.kubernetes.levers.scope import side_by_side
@@ -56,20 +58,34 @@ async def mesh_lacks(api: KubeApi, mesh: KubernetesMesh, pods: WorkloadPods, nee
     """Of a mesh that runs."""
     workload = await pods.workload()
     if workload is None:
-        server = api.connection.context.cluster.server
-        return [f"there is no {mesh.workload_kind} {mesh.workload} in namespace {mesh.namespace} of {server}"]
+        return [pods.missing]
     if reasons := list(workload_lacks(workload, mesh, needs, count=len(pods.members))):
         return reasons
     running = (await pods.look()).values()
     for need, resource in ((ClusterNeed.CPU, "cpu"), (ClusterNeed.MEMORY, "memory")):
         reasons += {f"{need.value}: {why}" for pod in running if need in needs and (why := cannot_limit(pod.spec, resource))}
-    if ClusterNeed.PAUSE in needs and mesh.pause_helper is not None:
-        trial = helper_pod({"name": "pause-trial"}, image=mesh.pause_helper.image, node="any", container_id="0" * 64, seconds=0)
+    for what, path, trial in _trials(mesh, needs):
         try:
-            await api.create(PODS.path(mesh.helper_namespace), trial, DRY_RUN)
+            await api.create(path, trial, DRY_RUN)
         except ApiRefusal as refusal:
-            reasons.append(f"pause: the cluster does not admit its helper: {refusal.said} ({refusal.hint})".removesuffix(" ()"))
+            reasons.append(f"the cluster does not admit {what}: {refusal.said} ({refusal.hint})".removesuffix(" ()"))
     return reasons
+
+
+def _trials(mesh: KubernetesMesh, needs: Collection[ClusterNeed]) -> Iterator[tuple[str, str, Object]]:
+    """Webhooks and policies may refuse what roles allow. These would hit nobody even if they were created."""
+    metadata, nobody = (
+        {"name": "meshkit-chaos-trial"},
+        {"duration": "1s", **selecting(mesh.namespace, ["meshkit-chaos-nobody"])},
+    )
+    if ClusterNeed.CRASH in needs or ClusterNeed.HOLD in needs:
+        yield "a PodChaos", POD_CHAOS.path(mesh.namespace), POD_CHAOS.new(metadata, spec={"action": "pod-failure", **nobody})
+    if ClusterNeed.LINKS in needs:
+        cut = NETWORK_CHAOS.new(metadata, spec={"action": "partition", **nobody})
+        yield "a NetworkChaos", NETWORK_CHAOS.path(mesh.namespace), cut
+    if ClusterNeed.PAUSE in needs and mesh.pause_helper is not None:
+        helper = helper_pod(metadata, image=mesh.pause_helper.image, node="any", container_id="0" * 64, seconds=0)
+        yield "the helper that pauses", PODS.path(mesh.helper_namespace), helper
 
 
 def workload_lacks(workload: Object, mesh: KubernetesMesh, needs: Collection[ClusterNeed], *, count: int) -> Iterator[str]:

@@ -15,10 +15,9 @@ from typing import Final
 
 import httpx2
 
-from meshkit_chaos.environments.kinds.kubernetes.client.api import status_message
 from meshkit_chaos.environments.kinds.kubernetes.client.connection import ApiConnection
+from meshkit_chaos.environments.kinds.kubernetes.client.pod_proxy import PodProxy
 from meshkit_chaos.environments.kinds.kubernetes.client.port_forward import PortForwarder
-from meshkit_chaos.environments.kinds.kubernetes.client.resources import PODS
 from meshkit_chaos.environments.kinds.kubernetes.pods import MemberPod, WorkloadPods
 from meshkit_chaos.environments.reach import FromHere
 from meshkit_chaos.errors import EnvironmentProblem
@@ -29,7 +28,6 @@ from meshkit_chaos.scenario.metric_sources import TlsFiles
 from meshkit_chaos.slo import Duration
 
 _REFUSAL_WITHIN_S: Final = 1.0
-_OF_ONE_HOP: Final = frozenset({"host", "connection", "content-length", "transfer-encoding"})
 
 
 class PodReach(FromHere):
@@ -40,7 +38,7 @@ class PodReach(FromHere):
     ) -> None:
         self._connection, self._namespace, self._pods = connection, mesh.namespace, pods
         self._hosts = {host.lower(): member for host, member in hosts.items()}
-        self._forwarder = PortForwarder(connection)
+        self._proxy, self._forwarder = PodProxy(connection), PortForwarder(connection)
         self._mesh = mesh
 
     @cached_property
@@ -76,23 +74,13 @@ class PodReach(FromHere):
         return self._by == "proxy" and url.host in self._hosts and plain and request.method in {"GET", "HEAD", "POST"}
 
     async def by_proxy(self, request: httpx2.Request) -> httpx2.Response:
-        """The member's answer. What the API server says in its place is a connection that failed."""
-        headers = {name: value for name, value in request.headers.items() if name not in _OF_ONE_HOP}
         try:
-            pod = await self._pod(request.url.host)
-            target = PODS.path(self._namespace, f"{pod.name}:{request.url.port or 80}", "proxy") + request.url.raw_path.decode()
-            answer = await self._connection.send(request.method, target, headers=headers, content=await request.aread())
+            return await self._proxy.send(self._namespace, (await self._pod(request.url.host)).name, request)
         except (OSError, EnvironmentProblem) as error:
             raise httpx2.ConnectError(str(error), request=request) from None
-        if not answer.is_error or answer.headers.get("content-type") != "application/json":
-            return answer
-        async with contextlib.aclosing(answer):
-            body = await answer.aread()
-        if said := status_message(body):
-            raise httpx2.ConnectError(said, request=request)
-        return httpx2.Response(answer.status_code, stream=httpx2.ByteStream(body), headers={"Content-Type": "application/json"})
 
     async def close(self) -> None:
+        await self._proxy.close()
         await self._forwarder.close()
 
 

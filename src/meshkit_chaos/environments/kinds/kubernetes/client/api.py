@@ -32,6 +32,7 @@ _WATCH_FOR_S: Final = 5
 _HINTS: Final = {
     "Unauthorized": "the cluster does not take these credentials: log in again",
     "is forbidden: User": "`meshkit-chaos env rbac` prints the roles that are needed",
+    "vauth.kb.io": "Chaos Mesh counts only roles that are bound in the cluster, not those of a cloud's IAM: bind one",
     "failed calling webhook": "look at the pods behind that webhook: Chaos Mesh's is in chaos-controller-manager",
     "violates PodSecurity": "give `pause_helper` a `namespace` whose Pod Security level is `privileged`",
     "disruption budget": "wait until the mesh is whole, or write `stop_by: deletion`",

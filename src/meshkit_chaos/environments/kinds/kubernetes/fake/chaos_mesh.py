@@ -93,17 +93,23 @@ class FakeChaosMesh:
             await objects.until(lambda: not objects.exists(pod))
             return
         source = f"{fault['metadata']['namespace']}/{name_of(fault)}"
-        applied = objects.find(POD_NETWORKS.kind, pod["metadata"]["namespace"], name_of(pod))
-        applied = applied or objects.create(POD_NETWORKS.new({"name": name_of(pod), **owned_by(pod)}, spec={}))
         towards = tuple(map(node.member_of, receivers))
         await node.backing.pull(Shape(member=member, towards=towards, policy=policy, layer=source, lasting=FOR_EVER))
-        addresses = [f"{one['status']['podIP']}/32" for one in receivers]
-        applied["spec"].setdefault("ipsets", []).append({"source": source, "cidrs": addresses})
-        applied["spec"].setdefault("iptables" if policy.cut else "tcs", []).append({"source": source})
-        objects.touch(applied)
+        ends = [(pod, receivers), *((one, [pod]) for one in receivers if policy.cut)]
+        networks = [self._add_rule(one, peers, source=source, table="iptables" if policy.cut else "tcs") for one, peers in ends]
         self._say(fault, Selected=True, AllInjected=True)
         await objects.until(lambda: self._is_over(fault) or not objects.exists(pod))
         await node.backing.pull(Unshape(member=member, layer=source))
-        rest = {key: [rule for rule in rules if rule["source"] != source] for key, rules in applied["spec"].items()}
-        applied["spec"] = {key: rules for key, rules in rest.items() if rules}
-        objects.touch(applied)
+        await objects.until(lambda: self._is_over(fault))
+        for network in networks:
+            rest = {key: [rule for rule in rules if rule["source"] != source] for key, rules in network["spec"].items()}
+            network["spec"] = {key: rules for key, rules in rest.items() if rules}
+            objects.touch(network)
+
+    def _add_rule(self, pod: Object, peers: list[Object], *, source: str, table: str) -> Object:
+        network = self._objects.find(POD_NETWORKS.kind, pod["metadata"]["namespace"], name_of(pod))
+        network = network or self._objects.create(POD_NETWORKS.new({"name": name_of(pod), **owned_by(pod)}, spec={}))
+        addresses = [f"{one['status']['podIP']}/32" for one in peers]
+        network["spec"].setdefault("ipsets", []).append({"source": source, "cidrs": addresses})
+        network["spec"].setdefault(table, []).append({"source": source})
+        return self._objects.touch(network)

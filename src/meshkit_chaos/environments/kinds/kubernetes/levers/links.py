@@ -96,12 +96,16 @@ def layers_of(
     sources = {rule["source"] for rule in (*at(own, "spec.iptables", ()), *at(own, "spec.tcs", ()))}
     layers = set()
     for fault in (one for one in faults if noted(one, "member") == member):
-        source = f"{fault['metadata']['namespace']}/{name_of(fault)}"
+        source = _source(fault)
         sets = [one for one in at(own, "spec.ipsets", ()) if one["source"] == source]
         covered = {cidr.partition("/")[0] for one in sets for cidr in at(one, "cidrs", ())}
         receivers = {pods[name].address for name in noted(fault, "towards").split(",") if name in pods} - {""}
         failed = at(own, "status.failedMessage") and pods[member].running  # rules cannot be renewed in a pod that is held down
         bites = source in sources and receivers <= covered and not failed
         layers.add(noted(fault, "layer") if bites else f"NetworkChaos {source}, which is not in force")
-        sources.discard(source)
-    return tuple(sorted(layers | {f"NetworkChaos {source}" for source in sources}))
+    unexplained = sources - set(map(_source, faults))  # a partition has rules in its receivers, too
+    return tuple(sorted(layers | {f"NetworkChaos {source}" for source in unexplained}))
+
+
+def _source(fault: Object) -> str:
+    return f"{fault['metadata']['namespace']}/{name_of(fault)}"

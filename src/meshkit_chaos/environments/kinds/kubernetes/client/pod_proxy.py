@@ -1,0 +1,66 @@
+"""HTTP to a pod through the API server's proxy.
+
+An answer that is not read to its end costs its connection, and the next request a TLS handshake, which may be all the time
+that a probe has. So short answers are always read, and a request that was given up goes on for a moment.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from typing import Final
+
+import httpx2
+
+from meshkit_chaos.environments.kinds.kubernetes.client.api import status_message
+from meshkit_chaos.environments.kinds.kubernetes.client.connection import ApiConnection
+from meshkit_chaos.environments.kinds.kubernetes.client.resources import PODS
+from meshkit_chaos.errors import EnvironmentProblem
+
+_OF_ONE_HOP: Final = frozenset({"host", "connection", "content-length", "transfer-encoding"})
+_SHORT: Final = 65536
+_LINGER_S: Final = 3
+
+
+class PodProxy:
+    """Keeps the requests that were given up, to end them with the rest."""
+
+    def __init__(self, connection: ApiConnection) -> None:
+        self._connection = connection
+        self._abandoned: set[asyncio.Task[None]] = set()
+
+    async def send(self, namespace: str, pod: str, request: httpx2.Request) -> httpx2.Response:
+        """The pod's answer. What the API server says in its place is raised as a connection that failed."""
+        target = PODS.path(namespace, f"{pod}:{request.url.port or 80}", "proxy") + request.url.raw_path.decode()
+        asking = asyncio.create_task(self._ask(target, request))
+        try:
+            return await asyncio.shield(asking)
+        except asyncio.CancelledError:
+            draining = asyncio.create_task(_drain(asking))
+            self._abandoned.add(draining)
+            draining.add_done_callback(self._abandoned.discard)
+            raise
+
+    async def _ask(self, target: str, request: httpx2.Request) -> httpx2.Response:
+        headers = {name: value for name, value in request.headers.items() if name not in _OF_ONE_HOP}
+        answer = await self._connection.send(request.method, target, headers=headers, content=await request.aread())
+        if int(answer.headers.get("content-length", _SHORT)) >= _SHORT:
+            return answer
+        async with contextlib.aclosing(answer):
+            body = b"".join([piece async for piece in answer.aiter_raw()])
+        if answer.is_error and (said := status_message(body)):
+            raise httpx2.ConnectError(said, request=request)
+        return httpx2.Response(answer.status_code, stream=httpx2.ByteStream(body), headers=answer.headers)
+
+    async def close(self) -> None:
+        await asyncio.sleep(0)  # one that has not begun would not pass its cancellation on
+        for task in self._abandoned:
+            task.cancel()
+        await asyncio.gather(*self._abandoned, return_exceptions=True)
+
+
+async def _drain(asking: asyncio.Task[httpx2.Response]) -> None:
+    with contextlib.suppress(OSError, httpx2.HTTPError, EnvironmentProblem):
+        async with asyncio.timeout(_LINGER_S), contextlib.aclosing(await asking) as answer:
+            async for _ in answer.aiter_raw():
+                pass
