@@ -53,6 +53,7 @@ def test_init_says_where_secrets_go(platform: str, note: str, own_state: Path, c
     assert note in said
     assert "the gate opens without a result from eu-1: " in said
     assert run(["pipelines", "check"]) == 0
+    assert run(["lint", "clusters.yaml"]) == 0
 
 
 @pytest.mark.parametrize(

@@ -155,6 +155,10 @@ def _lint_one(file: Path, linting: _Linting, sources: dict[str, bytes]) -> tuple
         from meshkit_chaos.deliver.load import load_routing  # noqa: PLC0415  # only for routes
 
         return load_routing(data, path=str(file), labels=labels_beside(file)).problems
+    if "clusters" in keys:
+        from meshkit_chaos.pipelines.matrix import load_matrix  # noqa: PLC0415  # only for clusters
+
+        return load_matrix(data, path=str(file)).problems
     if "tests" in keys:
         return _lint_tests(file, data, linting, sources)
     if keys & _ENVIRONMENT_KEYS:
