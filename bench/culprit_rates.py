@@ -95,8 +95,9 @@ def lines(kinds: Iterable[str]) -> Iterator[str]:
     yield "|---" * (len(METHODS) + 2) + "|"
     for kind in kinds:
         for rate in RATES:
-            found = [list(answers(method, kind, rate, HISTORIES[kind])) for method in METHODS.values()]
-            yield f"| {kind} | {100 * rate:g} % | {' | '.join(map(cell, found))} |"
+            methods = [ours] if kind == "machine" else METHODS.values()  # the others take for granted that a commit did it
+            cells = [cell(list(answers(method, kind, rate, HISTORIES[kind]))) for method in methods]
+            yield f"| {kind} | {100 * rate:g} % | {' | '.join(cells)} |" + " |" * (len(METHODS) - len(cells))
     yield f"\n| `compare`, {COMPARISONS:,} times | equal builds called different | a doubled time found |\n|---|---|---|"
     for name, scenarios in (("one scenario", 1), ("five scenarios", 5)):
         both = [[made_up.compared(factor=by, seed=seed, scenarios=scenarios) for seed in range(COMPARISONS)] for by in (1, 2)]

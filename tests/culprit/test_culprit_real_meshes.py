@@ -183,6 +183,7 @@ def test_the_planted_commit_is_found(plant: Any, tmp_path: Path) -> None:
     result = repository.result(*BISECT, *words)
     assert suspects(result) == ("found", [culprit])
     assert repository.git("log", "-1", "--format=%an", culprit) in result["sentence"]
+    assert plant is not two_steps or "Wait longer" in [commit["subject"] for commit in result["steps"]]
     again = repository.result(*shlex.split(result["command"])[1:], "--runs", "1", code=2)
     assert (again["base"]["id"], again["head"]["id"]) == (repository.git("rev-parse", f"{culprit}^"), culprit)
     assert_nothing_is_left(repository)

@@ -131,7 +131,7 @@ def test_a_revert_can_be_the_culprit() -> None:
     assert "It is a revert: what c3 did was needed." in told(*searched(line_of(12, reverts={9: 3}), broken_from(9)))
 
 
-@pytest.mark.parametrize(("times", "culprit", "step"), [((1, 2.2, 4), 20, 8), ((1, 4, 9), 8, 20)])
+@pytest.mark.parametrize(("times", "culprit", "step"), [((1, 2.2, 4), 20, 8), ((1.5, 2.1, 4), 20, 8), ((1, 4, 9), 8, 20)])
 def test_a_regression_in_two_steps_names_both(times: tuple[float, ...], culprit: int, step: int) -> None:
     """The culprit is the one with which the limit was crossed."""
     search, state = searched(line_of(30), taking(lambda commit: times[(commit >= 8) + (commit >= 20)]))

@@ -55,7 +55,7 @@ class RunTally(NamedTuple):
 def tally_of(result: ObjectiveResult) -> RunTally:
     if result.lo is None or not result.hi or not result.limit:
         return RunTally(runs=1)
-    time = log(result.hi / result.limit)
+    time = log((result.lo + result.hi) / 2 / result.limit)
     blur = (1 - result.lo / result.hi) ** 2 / 12  # the truth lies anywhere in the interval
     return RunTally(runs=1, timed=1, total=time, squares=time**2 + blur + _DRIFT**2)
 

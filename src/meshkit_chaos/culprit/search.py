@@ -29,6 +29,8 @@ _CAUTION: Final = 3
 """The model's odds are divided by this before they are stated: it is right on average, and rare failures are its worst case."""
 _CONFIRMING_RUNS: Final = 2
 _SECOND_STEP_RUNS: Final = 40
+_WORTH_FOLLOWING: Final = 0.15
+"""A second step is looked for while it is this likely. Before any run it has 10 %."""
 _RUNS_OF_A_BUILD: Final = 4
 """About so many runs share the cost of a build."""
 
@@ -250,7 +252,7 @@ class CulpritSearch:
                 continue
             if stated(1 - belief.nobody) >= self.settings.certainty:
                 steps.append(self._remaining(belief))
-            if may_run and belief.nobody < 1 / 2:
+            if may_run and 1 - belief.nobody > _WORTH_FOLLOWING:
                 run = run or NextRun(self._halving(belief, side), aim, "second step")
         return tuple(steps), run
 
