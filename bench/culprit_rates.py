@@ -93,11 +93,14 @@ def cell(found: list[tuple[bool, Answer]]) -> str:
 def lines(kinds: Iterable[str]) -> Iterator[str]:
     yield f"| history | fails in | {' | '.join(METHODS)} |"
     yield "|---" * (len(METHODS) + 2) + "|"
+    given = []
     for kind in kinds:
         for rate in RATES:
             methods = [ours] if kind == "machine" else METHODS.values()  # the others take for granted that a commit did it
-            cells = [cell(list(answers(method, kind, rate, HISTORIES[kind]))) for method in methods]
-            yield f"| {kind} | {100 * rate:g} % | {' | '.join(cells)} |" + " |" * (len(METHODS) - len(cells))
+            found = [list(answers(method, kind, rate, HISTORIES[kind])) for method in methods]
+            given += [right for right, one in found[0] if one.commit is not None]
+            yield f"| {kind} | {100 * rate:g} % | {' | '.join(map(cell, found))} |" + " |" * (len(METHODS) - len(found))
+    yield f"\nOf the {len(given):,} answers that `bisect` gave with 95 % or more, {sum(given):,} were right."
     yield f"\n| `compare`, {COMPARISONS:,} times | equal builds called different | a doubled time found |\n|---|---|---|"
     for name, scenarios in (("one scenario", 1), ("five scenarios", 5)):
         both = [[made_up.compared(factor=by, seed=seed, scenarios=scenarios) for seed in range(COMPARISONS)] for by in (1, 2)]

@@ -39,7 +39,9 @@ def test_each_commit_is_built_once_from_its_own_clean_source(repository: MadeUpR
         with commit_runner(OPTIONS, source, documents_of=commits[-1]) as runner:
             builds = {commit.id: runner.builds.of(commit) for commit in commits}
             assert str(runner.scenarios.scenarios[0].objectives[0].within) == "800ms"
-    assert capsys.readouterr().err.count("building") == 4
+    said = capsys.readouterr().err
+    assert said.count("building") == 4
+    assert f"mesh.yaml is taken as {commits[-1].short} has it" in said
     assert "ended with status 1" in builds[broken].problem
     assert {path.name for path in Path("out/builds/sha256").iterdir()} == {one.identity for one in builds.values()} - {None}
     assert Path("mesh.c").read_text() == "work in progress"

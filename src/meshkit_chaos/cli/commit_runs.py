@@ -196,6 +196,9 @@ def commit_runner(options: CommitOptions, repository: SourceRepository, *, docum
             raise UsageError(
                 f"environment {environment.name} (kind: {environment.kind}) deploys no build of a commit", hint=hint
             )
+        for used in (file, Path(environment.path)):
+            if now(used).is_file() and read_document(now(used)) != read_document(used):
+                say(f"{used.name} is taken as {documents_of.short} has it; the one in your checkout differs")
         folder = now(Path(environment.path)).parent
         environment = _with_secrets_from(folder, with_variables(environment, options.given))
         recipe = recipe_of(environment, repository, folder=folder, at=documents_of)
