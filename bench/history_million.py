@@ -21,10 +21,12 @@ from meshkit_chaos.history.database import open_sqlite
 from meshkit_chaos.history.file_store import FolderStore
 from meshkit_chaos.history.index import History
 from meshkit_chaos.history.model import Ask
+from meshkit_chaos.history.tables import runs
 
 SCENARIOS = [f"scenario-{number:02d}" for number in range(20)]
 SECOND = 10**9
 START = 1_600_000_000 * SECOND
+_OF_RUNS = ", ".join(column.name for column in runs.columns if column.server_default is None)
 
 
 def fill(path: Path, results: int) -> None:
@@ -63,7 +65,7 @@ def _invocation(connection: sqlite3.Connection, number: int, chance: random.Rand
             run, result, 1, verdict, "completed", "clean", at, at + 9 * SECOND, "lab-3", "p" * 64, "j" * 64, 7, "0.1.0",
             f'{{"a":"{"b" * 64}","b":"{"b" * 64}","c":"{"b" * 64}"}}', "[]", "",
         )  # fmt: skip
-        connection.execute(f"INSERT INTO runs VALUES ({','.join('?' * len(row))})", row)
+        connection.execute(f"INSERT INTO runs ({_OF_RUNS}) VALUES ({','.join('?' * len(row))})", row)
         row = (run, 0, "converge", verdict, "it was good again", "one-leader", 0, lo, lo + SECOND // 5, 5 * SECOND, SECOND // 5)
         connection.execute(f"INSERT INTO objectives VALUES ({','.join('?' * len(row))})", row)
 

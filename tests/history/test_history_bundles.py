@@ -234,3 +234,10 @@ def test_any_change_to_a_record_is_borne(name: str, place: int, junk: bytes, gon
     changed = evidence[name][:at] + junk + evidence[name][at + gone :]
     with contextlib.suppress(ChaosError):
         derive({**evidence, name: changed})
+
+
+def test_a_bundle_of_little_else_than_samples_comes_back_whole() -> None:
+    """It is stored without being compressed a second time."""
+    evidence = {LOG: b"{}\n", f"runs/a/001/samples/{'0' * 32}": bytes(2**20)}
+    name, data = bundles.pack(evidence, invocation="0" * 26, wall_ns=0)
+    assert (unpack(name, data), len(data) > 2**20) == (evidence, True)

@@ -93,7 +93,10 @@ def pack(evidence: Evidence, *, invocation: str, wall_ns: int) -> tuple[str, byt
     """The name and the bytes of a bundle."""
     tar = tar_of(evidence)
     year, month = iso(wall_ns)[:7].split("-")
-    return f"runs/{year}/{month}/{invocation}-{digest(tar)[:16]}.tar.gz", gzip.compress(tar, compresslevel=6, mtime=0)
+    text = sum(len(data) for name, data in evidence.items() if name.endswith(".jsonl"))
+    samples = sum(map(len, evidence.values())) - text
+    level = 0 if samples > 0.9 * len(tar) else 6  # they are compressed already: trying again takes 30 ms a megabyte
+    return f"runs/{year}/{month}/{invocation}-{digest(tar)[:16]}.tar.gz", gzip.compress(tar, compresslevel=level, mtime=0)
 
 
 def unpack(name: str, data: bytes) -> dict[str, bytes]:
