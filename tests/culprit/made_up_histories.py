@@ -53,15 +53,15 @@ class Planted:
     mesh: Mesh
 
 
-def planted(kind: str, *, rate: float, seed: int, most: int = 200) -> Planted:
-    """8 to ``most`` commits, one of which makes runs fail at this rate.
+def planted(kind: str, *, rate: float, seed: int) -> Planted:
+    """8 to 200 commits, one of which makes runs fail at this rate.
 
     ``hangs``: by chance, and the other runs are as quick as ever. ``slower``: all runs are slower, and some cross the limit.
     ``moment``: in a part of the window, which a run hits to within 0.2 s. ``noisy``: as ``hangs``, but good commits fail in 2 %
     of runs, too, and an innocent commit makes all runs 40 % slower. ``machine``: all commits fail alike, the good one too.
     """
     chance = random.Random(f"{kind} {rate} {seed}")
-    count = round(8 * (most / 8) ** chance.random())
+    count = round(8 * (200 / 8) ** chance.random())
     culprit, innocent, phase = chance.randint(1, count), chance.randint(1, count), chance.random()
     culprit = 0 if kind == "machine" else culprit
     slowed = LIMIT / SECOND * exp(SCATTER * NormalDist().inv_cdf(min(rate, 0.99999)))

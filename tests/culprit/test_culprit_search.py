@@ -56,7 +56,7 @@ def test_times_and_moments_save_runs() -> None:
     """A rare failure takes far fewer runs where passes are slower, too, or where it comes at a certain moment."""
 
     def runs(kind: str) -> int:
-        worlds = [planted(kind, rate=0.2, seed=seed, most=16) for seed in range(6)]
+        worlds = [planted(kind, rate=0.2, seed=seed) for seed in range(30)]
         return sum(len(searched(one.history, one.mesh)[0].trials) for one in worlds)
 
     assert max(runs("slower"), runs("moment")) < 0.6 * runs("hangs")
