@@ -155,5 +155,7 @@ async def test_a_connection_to_the_proxy_outlives_an_answer_that_nobody_reads() 
         await asyncio.gather(*proxy._abandoned)
         for _ in range(2):
             await (await proxy.send("mesh", "etcd-0", request)).aclose()
+        assert len(connections) == 1
+        await proxy.send("mesh", "etcd-1", request)
+        assert len(connections) == 2, "a pod must not take the connection of another"
         await connection.close()
-    assert len(connections) == 1

@@ -18,6 +18,7 @@ from meshkit_chaos.errors import EnvironmentProblem
 
 _TIMEOUT: Final = httpx2.Timeout(35, connect=10)
 """A webhook may take 30 s, and the server's answer then says which one it was."""
+_PROXY: Final = "/proxy/"
 _LIMITS: Final = httpx2.Limits(max_connections=None, max_keepalive_connections=100, keepalive_expiry=30)
 
 
@@ -29,7 +30,7 @@ class ApiConnection:
         self._clock = clock
         self._credential: KubeCredential | None = None
         self._renewal: asyncio.Task[KubeCredential] | None = None
-        self._clients: dict[bytes, httpx2.AsyncClient] = {}
+        self._clients: dict[tuple[bytes, str], httpx2.AsyncClient] = {}
 
     @cached_property
     def context(self) -> KubeContext:
@@ -39,7 +40,7 @@ class ApiConnection:
         """An answer that is not read yet: close it. Raises httpx2.HTTPError, and EnvironmentProblem about credentials."""
         credential = await self._current()
         answer = await self._send(credential, method, target, headers=headers, content=content)
-        of_member = "/proxy/" in target and answer.headers.get("content-type") != "application/json"
+        of_member = _PROXY in target and answer.headers.get("content-type") != "application/json"
         if answer.status_code != HTTPStatus.UNAUTHORIZED or of_member:
             return answer
         await answer.aclose()
@@ -51,7 +52,7 @@ class ApiConnection:
         cluster, user = self.context.cluster, self.context.user
         who = [("Authorization", credential.authorization), ("Impersonate-User", user.as_user)]
         who += [("Impersonate-Group", group) for group in user.as_groups]
-        client = self._client(credential.certificate)
+        client = self._client(credential.certificate, pod=target.partition(_PROXY)[0] if _PROXY in target else "")
         request = client.build_request(
             method,
             cluster.server.rstrip("/") + target,
@@ -73,12 +74,15 @@ class ApiConnection:
         self._credential = await fetch_credential(self.context, now=self._clock.wall_ns() / 1e9)
         return self._credential
 
-    def _client(self, certificate: bytes) -> httpx2.AsyncClient:
-        """A certificate belongs to connections, so a renewed one needs new ones."""
-        if certificate not in self._clients:
+    def _client(self, certificate: bytes, *, pod: str) -> httpx2.AsyncClient:
+        """A certificate belongs to connections, so a renewed one needs new ones.
+
+        Each pod has connections of its own: requests to a frozen one would use up those that are ready for the others.
+        """
+        if (certificate, pod) not in self._clients:
             cluster = self.context.cluster
             try:
-                self._clients[certificate] = httpx2.AsyncClient(
+                self._clients[certificate, pod] = httpx2.AsyncClient(
                     verify=cluster_tls(cluster, certificate),
                     proxy=cluster.proxy_url or None,
                     trust_env=httpx2.URL(cluster.server).host not in {"localhost", "127.0.0.1", "::1"},  # as kubectl
@@ -91,7 +95,7 @@ class ApiConnection:
             except (ValueError, httpx2.InvalidURL):
                 hint = "look at `server` and `proxy-url` in the kubeconfig, and at HTTPS_PROXY"
                 raise EnvironmentProblem("the address of the cluster or of its proxy is no URL", hint=hint) from None
-        return self._clients[certificate]
+        return self._clients[certificate, pod]
 
     async def close(self) -> None:
         if self._renewal is not None:

@@ -12,6 +12,7 @@ import os
 import ssl
 from dataclasses import dataclass, field
 from datetime import datetime
+from functools import lru_cache
 from pathlib import Path
 from typing import Final
 
@@ -97,6 +98,7 @@ async def _ask(plugin: ExecPlugin, cluster: ClusterEntry) -> _Issued:
     return issued
 
 
+@lru_cache(maxsize=4)
 def cluster_tls(cluster: ClusterEntry, certificate: bytes) -> ssl.SSLContext:
     """Whom to trust, and what to show."""
     try:

@@ -49,7 +49,8 @@ class FakeSubresources:
         try:
             host, port = self._address(pod, int(before.partition(":")[2] or 80))
             url = f"http://{host}:{port}/{rest}"
-            answer = await self._node.backing.client().request(asked.method, url, headers=headers, content=asked.content)
+            asking = self._node.backing.client().request(asked.method, url, headers=headers, content=asked.content)
+            answer = await asked.unless_abandoned(asking)
         except (OSError, httpx2.HTTPError) as error:
             raise StatusFailure(503, "ServiceUnavailable", f"error trying to reach service: {error}") from None
         asked.answer(answer.content, answer.status_code, {"Content-Type": answer.headers.get("content-type", "text/plain")})

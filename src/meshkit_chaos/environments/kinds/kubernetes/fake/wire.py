@@ -8,6 +8,7 @@ import json
 from collections.abc import AsyncIterator, Awaitable, Callable
 from email.utils import formatdate
 from http import HTTPStatus
+from typing import TypeVar
 from urllib.parse import parse_qsl, urlsplit
 
 from wsproto import ConnectionType, WSConnection
@@ -16,6 +17,8 @@ from wsproto.events import AcceptConnection, BytesMessage, CloseConnection
 from meshkit_chaos.environments.kinds.kubernetes.client.port_forward import DATA, ERROR, PROTOCOL
 from meshkit_chaos.environments.kinds.kubernetes.client.resources import Object
 from meshkit_chaos.network.lab import Streams
+
+T = TypeVar("T")
 
 
 class ApiExchange:
@@ -49,6 +52,17 @@ class ApiExchange:
     @property
     def abandoned(self) -> bool:
         return self._reader.at_eof() or self._writer.is_closing()
+
+    async def unless_abandoned(self, work: Awaitable[T]) -> T:
+        """Raises ConnectionError once the client has gone, so that requests to a frozen pod do not pile up."""
+        task = asyncio.ensure_future(work)
+        try:
+            while not self.abandoned:
+                if (await asyncio.wait([task], timeout=0.25))[0]:
+                    return task.result()
+            raise ConnectionError("the client has gone")
+        finally:
+            task.cancel()
 
     def answer(self, body: Object | bytes, status: int = 200, headers: dict[str, str] | None = None) -> None:
         content = body if isinstance(body, bytes) else json.dumps(body).encode()
