@@ -406,7 +406,7 @@ def test_a_dirty_environment_comes_before_an_error_of_ours(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, where: str, bug: Callable[..., None]
 ) -> None:
     """Whatever breaks after the runs: that they left something broken is what the command ends with, and says."""
-    monkeypatch.setattr("meshkit_chaos.cli.run_targets.SimulatedEnvironment", StuckMesh)
+    monkeypatch.setattr("meshkit_chaos.environments.kinds.simulated.driver.SimulatedEnvironment", StuckMesh)
     monkeypatch.setattr(f"meshkit_chaos.{where}", bug)
     ended = command("run", "--file", passing(tmp_path), "--out", tmp_path / "results")
     assert ended.code == 3, ended

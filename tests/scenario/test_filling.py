@@ -33,7 +33,8 @@ def below(model: type[BaseModel]) -> Iterator[type[BaseModel]]:
 
 def bound() -> Iterator[tuple[str, Any, Fills]]:
     """Every key that fills a field, with its place."""
-    for model in sorted(set(below(Strict)), key=lambda one: one.__name__):
+    shipped = {one for one in below(Strict) if one.__module__.startswith("meshkit_chaos.")}  # other tests add kinds
+    for model in sorted(shipped, key=lambda one: one.__name__):
         for name, info in model.model_fields.items():
             if isinstance(info.json_schema_extra, Fills):
                 yield f"{model.__name__}.{name}", info, info.json_schema_extra
