@@ -54,6 +54,7 @@ PURE_MODULES = {
     "deliver/channels/slack/blocks.py",
     "deliver/channels/table.py",
     "deliver/channels/teams/card.py",
+    "deliver/clusters.py",
     "deliver/deciding.py",
     "deliver/deciding_causes.py",
     "deliver/deciding_gate.py",

@@ -279,7 +279,8 @@ def plan_command(
 ) -> int:
     """Show what a run of the SELECTION would do: time line, targets, what is undone when, and why something cannot run.
 
-    SELECTION are scenario ids or globs; all scenarios where there is none. Executes nothing.
+    SELECTION are scenario ids or globs; all scenarios where there is none. Changes no mesh, and runs no command of a
+    document; a container engine or a cluster is asked what it can do.
 
     Ends with 2 if something cannot run.
     """
