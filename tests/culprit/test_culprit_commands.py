@@ -144,7 +144,7 @@ def test_an_interrupted_search_says_what_it_knows_and_another_machine_takes_over
     """A signal ends it like a budget does."""
     repository.commit("Wait longer", silence(1400))
     repository.harmless(5)
-    words = ("bisect", "--good", "good", "--share", "../shared")
+    words = ("bisect", "--good", "good", "--share", "../exchange")
     with repository.start(*words) as process:
         assert any(" fail, " in line for line in process.stderr)
         process.send_signal(signal.SIGTERM)

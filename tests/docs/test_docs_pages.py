@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import re
+import subprocess
+import sys
 import tomllib
 import xml.etree.ElementTree as ET
 from collections.abc import Callable
@@ -37,10 +39,10 @@ def reference(name: str) -> str:
     return (DOCS / "reference" / name).read_text(encoding="utf-8")
 
 
-def test_generated_pages_are_current(capsys: pytest.CaptureFixture[str]) -> None:
+def test_generated_pages_are_current() -> None:
     """Every reference page is what the code says now: ``python docs/generate.py --check`` ends with 0 and says nothing."""
-    code = generator().main(["--check"])
-    assert (code, capsys.readouterr().out) == (0, "")
+    done = subprocess.run([sys.executable, DOCS / "generate.py", "--check"], capture_output=True, text=True, check=False)
+    assert (done.returncode, done.stdout) == (0, ""), done.stdout + done.stderr
 
 
 def test_every_command_and_option_is_documented() -> None:
