@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from pydantic import BaseModel, TypeAdapter
+from pydantic_core import SchemaValidator
 
 import meshkit_chaos
 from meshkit_chaos.gate import grammar as gate_grammar
@@ -17,7 +17,7 @@ from meshkit_chaos.gate.policy import Nightly
 from meshkit_chaos.scenario import grammar_world
 from meshkit_chaos.scenario.filling import Fills, as_written, filled, usual
 from meshkit_chaos.scenario.grammar import TargetText
-from meshkit_chaos.scenario.grammar_values import Strict
+from meshkit_chaos.scenario.grammar_model import Strict, annotation_of, schema_of
 from meshkit_chaos.scenario.kinds.table import KINDS, document_of
 from meshkit_chaos.scenario.model import Target
 from meshkit_chaos.slo import Duration, Ratio
@@ -25,19 +25,19 @@ from meshkit_chaos.slo import Duration, Ratio
 GRAMMARS = (gate_grammar, grammar_world, *map(document_of, KINDS))  # they import all others
 
 
-def below(model: type[BaseModel]) -> Iterator[type[BaseModel]]:
+def below(model: type[Strict]) -> Iterator[type[Strict]]:
     for one in model.__subclasses__():
         yield one
         yield from below(one)
 
 
 def bound() -> Iterator[tuple[str, Any, Fills]]:
-    """Every key that fills a field, with its place."""
+    """Every key that fills a field, with its place and its type."""
     shipped = {one for one in below(Strict) if one.__module__.startswith("meshkit_chaos.")}  # other tests add kinds
     for model in sorted(shipped, key=lambda one: one.__name__):
         for name, info in model.model_fields.items():
             if isinstance(info.json_schema_extra, Fills):
-                yield f"{model.__name__}.{name}", info, info.json_schema_extra
+                yield f"{model.__name__}.{name}", annotation_of(model, name), info.json_schema_extra
 
 
 def test_what_is_said_replaces_a_default_and_only_that() -> None:
@@ -72,11 +72,11 @@ def test_readers_see_a_default_as_they_would_write_it(default: object, written: 
 def test_a_default_that_is_shown_is_read_as_that_default() -> None:
     """Whoever writes down what the schema shows for a key's absence changes nothing by it."""
     read, defaults = {}, {}
-    for place, info, fills in bound():
+    for place, annotation, fills in bound():
         schema: dict[str, Any] = {}
         fills(schema)
         if "default" in schema:
-            found = TypeAdapter(info.rebuild_annotation()).validate_python(schema["default"])
+            found = SchemaValidator(schema_of(annotation)).validate_python(schema["default"])
             read[place] = tuple(found) if isinstance(found, list) else found
             defaults[place] = usual(getattr(fills.kind, fills.name))
     assert read == defaults

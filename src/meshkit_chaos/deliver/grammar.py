@@ -8,13 +8,13 @@ from __future__ import annotations
 
 from typing import Annotated, Literal
 
-from pydantic import Field
-
 from meshkit_chaos.deliver.action import Occasion
 from meshkit_chaos.deliver.channels.keys import Names
 from meshkit_chaos.deliver.channels.owners import OwnerText
 from meshkit_chaos.deliver.channels.table import ChannelText
-from meshkit_chaos.scenario.grammar_values import Identifier, Line, Span, Strict, Version, key, needed
+from meshkit_chaos.scenario.grammar_marks import Field
+from meshkit_chaos.scenario.grammar_model import Strict
+from meshkit_chaos.scenario.grammar_values import Identifier, Line, Span, Version, key, needed
 
 Count = Annotated[int, Field(ge=1, le=1000)]
 Pairs = Annotated[dict[Line, Line], Field(min_length=1)]

@@ -81,8 +81,8 @@ def _routing(text: NotifyText, *, path: str, digest: str) -> Routing:
         channels=tuple(one.settings() for one in text.channels),
         routes=tuple(_route(one) for one in text.routes),
         owners=tuple(one.settings(name) for name, one in (text.owners or {}).items()),
-        rules=_rules(text.rules or RulesText.model_construct()),
-        links=_links(text.links or LinksText.model_construct()),
+        rules=_rules(text.rules or RulesText()),
+        links=_links(text.links or LinksText()),
         nightly=dict(text.nightly or {}),
     )
 

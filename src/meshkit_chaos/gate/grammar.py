@@ -10,7 +10,6 @@ import re
 from datetime import UTC, datetime
 from typing import Annotated, Any, Final, Literal
 
-from pydantic import Field, PlainValidator, model_validator
 from pydantic_core import PydanticCustomError
 
 from meshkit_chaos.gate.overrides import Override
@@ -26,15 +25,15 @@ from meshkit_chaos.gate.policy import (
     UntilBaseline,
 )
 from meshkit_chaos.scenario.filling import listed
+from meshkit_chaos.scenario.grammar_marks import Field, Looks, PlainValidator, model_validator
+from meshkit_chaos.scenario.grammar_model import Strict
 from meshkit_chaos.scenario.grammar_values import (
     Identifier,
     Line,
-    Looks,
     Share,
     SomeShare,
     Span,
     SpanOrZero,
-    Strict,
     Text,
     Version,
     key,

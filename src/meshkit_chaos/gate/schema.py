@@ -4,14 +4,13 @@ from __future__ import annotations
 
 from typing import Any, Final, Literal
 
-from pydantic import BaseModel
-
 from meshkit_chaos.gate.grammar import GateText, OverridesText
+from meshkit_chaos.scenario.grammar_model import Strict
 from meshkit_chaos.scenario.reference import document_tables
 from meshkit_chaos.scenario.schema import model_schema
 
 GateDocument = Literal["gate", "overrides"]
-_MODELS: Final[dict[str, type[BaseModel]]] = {"gate": GateText, "overrides": OverridesText}
+_MODELS: Final[dict[str, type[Strict]]] = {"gate": GateText, "overrides": OverridesText}
 _ONE_KEY: Final = {"Accepted": ("within", "failing_runs"), "Proof": ("review", "environment", "signature")}
 _OPENING: Final = """<!-- Made from the grammar by meshkit_chaos.gate.schema; a test holds it current. -->
 # The gate's documents

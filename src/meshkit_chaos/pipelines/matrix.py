@@ -9,12 +9,12 @@ from __future__ import annotations
 import re
 from typing import Annotated, Final
 
-from pydantic import Field
-
 from meshkit_chaos.pipelines.settings import Cluster, Platform, is_path, is_runner
 from meshkit_chaos.scenario.admission import Loaded, admitted, loaded, without_echoes
 from meshkit_chaos.scenario.findings import At, Findings
-from meshkit_chaos.scenario.grammar_values import Identifier, Line, Strict, VariableName, Version, key, needed
+from meshkit_chaos.scenario.grammar_marks import Field
+from meshkit_chaos.scenario.grammar_model import Strict
+from meshkit_chaos.scenario.grammar_values import Identifier, Line, VariableName, Version, key, needed
 from meshkit_chaos.scenario.yaml_positions import compose
 
 MOST_CLUSTERS: Final = 250

@@ -6,14 +6,15 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Any, Generic, TypeVar
 
-from pydantic import BaseModel, ValidationError
+from pydantic_core import ValidationError
 
 from meshkit_chaos.errors import Problem
+from meshkit_chaos.scenario.grammar_model import Strict
 from meshkit_chaos.scenario.grammar_problems import grammar_problems, refusals
 from meshkit_chaos.scenario.yaml_positions import Composed, Node
 
 Value = TypeVar("Value")
-Text = TypeVar("Text", bound=BaseModel)
+Text = TypeVar("Text", bound=Strict)
 
 
 @dataclass(frozen=True, slots=True)

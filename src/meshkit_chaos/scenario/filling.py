@@ -15,7 +15,7 @@ from msgspec import NODEFAULT, Struct, structs
 from meshkit_chaos.slo import Duration, Ratio
 
 if TYPE_CHECKING:  # a watchdog reads values, and no grammar
-    from pydantic import BaseModel
+    from meshkit_chaos.scenario.grammar_model import Strict
 
 Fields = ParamSpec("Fields")
 Value = TypeVar("Value")
@@ -36,7 +36,7 @@ class Fills:
         schema.update(self._shown)
 
 
-def filled(kind: Callable[Fields, Value], text: BaseModel, /, *args: Fields.args, **own: Fields.kwargs) -> Value:
+def filled(kind: Callable[Fields, Value], text: Strict, /, *args: Fields.args, **own: Fields.kwargs) -> Value:
     """A value of a kind: the fields that are given here, then what the text's keys fill; the rest is as usual."""
     said = {field: found for key, field in _keys(type(text), kind) if (found := getattr(text, key)) is not None}
     fields: dict[str, Any] = {name: tuple(found) if isinstance(found, list) else found for name, found in said.items()}
@@ -44,7 +44,7 @@ def filled(kind: Callable[Fields, Value], text: BaseModel, /, *args: Fields.args
 
 
 @cache
-def _keys(text: type[BaseModel], kind: object) -> tuple[tuple[str, str], ...]:
+def _keys(text: type[Strict], kind: object) -> tuple[tuple[str, str], ...]:
     """The keys of a text that fill a field of this kind, each with the field."""
     bound = ((key, info.json_schema_extra) for key, info in text.model_fields.items())
     return tuple((key, fills.name) for key, fills in bound if isinstance(fills, Fills) and fills.kind is kind)

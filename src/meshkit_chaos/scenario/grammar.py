@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from typing import Annotated, ClassVar, Literal
 
-from pydantic import BeforeValidator, Field, Tag
-
 from meshkit_chaos.scenario.filling import listed, usual
 from meshkit_chaos.scenario.grammar_checks import CheckText
+from meshkit_chaos.scenario.grammar_marks import BeforeValidator, Field, Tag
+from meshkit_chaos.scenario.grammar_model import Strict
 from meshkit_chaos.scenario.grammar_objectives import ObjectiveText
 from meshkit_chaos.scenario.grammar_values import (
     TAG_MARK,
@@ -24,7 +24,6 @@ from meshkit_chaos.scenario.grammar_values import (
     SomeShare,
     Span,
     SpanOrZero,
-    Strict,
     Text,
     Version,
     key,

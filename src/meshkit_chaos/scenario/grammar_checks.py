@@ -6,11 +6,12 @@ import json
 import re
 from typing import Annotated, Any, ClassVar, Final
 
-from pydantic import Field, PlainValidator, model_validator
 from pydantic_core import PydanticCustomError
 
 from meshkit_chaos.scenario.filling import filled, listed
-from meshkit_chaos.scenario.grammar_values import Line, Looks, Scalar, Strict, Text, key, needed, told
+from meshkit_chaos.scenario.grammar_marks import Field, Looks, PlainValidator, model_validator
+from meshkit_chaos.scenario.grammar_model import Strict
+from meshkit_chaos.scenario.grammar_values import Line, Scalar, Text, key, needed, told
 from meshkit_chaos.scenario.yaml_scalars import UnusableNumberError, core_value
 from meshkit_chaos.slo import Check, CommandCheck, HttpCheck, TcpCheck
 

@@ -9,7 +9,6 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Annotated, Any, Generic, TypeVar
 
-from pydantic import Discriminator, Field, Tag, model_validator
 from pydantic_core import PydanticCustomError
 
 from meshkit_chaos.scenario.environment import (
@@ -20,19 +19,11 @@ from meshkit_chaos.scenario.filling import listed
 from meshkit_chaos.scenario.findings import At
 from meshkit_chaos.scenario.grammar_checks import ArgumentList, CheckText
 from meshkit_chaos.scenario.grammar_levers import NamedLeverText
+from meshkit_chaos.scenario.grammar_marks import Discriminator, Field, Tag, model_validator
 from meshkit_chaos.scenario.grammar_metrics import MetricsText, TlsText
+from meshkit_chaos.scenario.grammar_model import Strict
 from meshkit_chaos.scenario.grammar_started import Files, Ports, ReadyText, user_key
-from meshkit_chaos.scenario.grammar_values import (
-    TAG_MARK,
-    Identifier,
-    Line,
-    Strict,
-    Text,
-    VariableName,
-    Version,
-    key,
-    needed,
-)
+from meshkit_chaos.scenario.grammar_values import TAG_MARK, Identifier, Line, Text, VariableName, Version, key, needed
 
 MOST_MEMBERS = 200
 

@@ -2,21 +2,34 @@
 
 from __future__ import annotations
 
-from pydantic import ValidationInfo, field_validator
+from typing import Annotated, Any
+
 from pydantic_core import PydanticCustomError
 
 from meshkit_chaos.scenario.environment import LeaseTerms
 from meshkit_chaos.scenario.filling import filled
 from meshkit_chaos.scenario.findings import At
-from meshkit_chaos.scenario.grammar_values import Line, Span, Strict, key, needed
+from meshkit_chaos.scenario.grammar_marks import BesideValidator
+from meshkit_chaos.scenario.grammar_model import Strict
+from meshkit_chaos.scenario.grammar_values import Line, Span, key, needed
 from meshkit_chaos.slo import Duration
+
+
+def _renewed_in_time(renewed: Duration, beside: dict[str, Any]) -> Duration:
+    lasting = beside.get("lasting")
+    if lasting is not None and renewed >= lasting:
+        said = f"a lease of {lasting} is over when it is renewed after {renewed}"
+        raise PydanticCustomError("quantity", "{said}", {"said": said, "hint": f"write {Duration(lasting.ns // 2)}"})
+    return renewed
 
 
 class LeaseText(Strict):
     """A leader leads for a time, and renews that before it is over. One that crashed is missed until its lease ends."""
 
     lasting: Span = needed("How long a leader leads after it took or renewed the lease.", alias="for", examples=["8s"])
-    renewed: Span = needed("How long after that it renews the lease: less than `for`.", examples=["5s"])
+    renewed: Annotated[Span, BesideValidator(_renewed_in_time)] = needed(
+        "How long after that it renews the lease: less than `for`.", examples=["5s"]
+    )
     store: Line | None = key(
         "The dependency that the lease stands in: who cannot reach it renews and takes none. By default a majority of the "
         "members decides.",
@@ -24,15 +37,6 @@ class LeaseText(Strict):
         alias="in",
         examples=["store"],
     )
-
-    @field_validator("renewed")
-    @classmethod
-    def _renewed_in_time(cls, renewed: Duration, info: ValidationInfo) -> Duration:
-        lasting = info.data.get("lasting")
-        if lasting is not None and renewed >= lasting:
-            said = f"a lease of {lasting} is over when it is renewed after {renewed}"
-            raise PydanticCustomError("quantity", "{said}", {"said": said, "hint": f"write {Duration(lasting.ns // 2)}"})
-        return renewed
 
     def value(self) -> LeaseTerms:
         """As a frozen value."""

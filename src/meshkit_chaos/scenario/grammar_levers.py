@@ -10,7 +10,8 @@ from typing import Literal
 from meshkit_chaos.scenario.environment import NamedLeverDescription
 from meshkit_chaos.scenario.filling import filled
 from meshkit_chaos.scenario.grammar_checks import ArgumentList, CheckText
-from meshkit_chaos.scenario.grammar_values import Span, Strict, key, needed
+from meshkit_chaos.scenario.grammar_model import Strict
+from meshkit_chaos.scenario.grammar_values import Span, key, needed
 
 
 class NamedLeverText(Strict):

@@ -7,7 +7,8 @@ from __future__ import annotations
 
 from meshkit_chaos.scenario.environment import MembershipCall, MembershipDescription, MembershipList
 from meshkit_chaos.scenario.filling import filled
-from meshkit_chaos.scenario.grammar_values import Line, Span, Strict, Text, VariableName, key, needed
+from meshkit_chaos.scenario.grammar_model import Strict
+from meshkit_chaos.scenario.grammar_values import Line, Span, Text, VariableName, key, needed
 
 
 class MembershipCallText(Strict):

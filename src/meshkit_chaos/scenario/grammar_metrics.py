@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from typing import Annotated, ClassVar, Literal
 
-from pydantic import Field, model_validator
 from pydantic_core import PydanticCustomError
 
 from meshkit_chaos.scenario.environment import Metrics
 from meshkit_chaos.scenario.filling import listed, usual
-from meshkit_chaos.scenario.grammar_values import Line, Span, SpanOrZero, Strict, VariableName, key, needed
+from meshkit_chaos.scenario.grammar_marks import Field, model_validator
+from meshkit_chaos.scenario.grammar_model import Strict
+from meshkit_chaos.scenario.grammar_values import Line, Span, SpanOrZero, VariableName, key, needed
 from meshkit_chaos.scenario.metric_sources import Access, ExternalMetrics, Flavour, GrafanaDetails, SecretRef, TlsFiles
 
 

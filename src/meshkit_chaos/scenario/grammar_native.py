@@ -8,13 +8,14 @@ from __future__ import annotations
 import re
 from typing import Annotated, Any, Final
 
-from pydantic import Field, PlainValidator
 from pydantic_core import PydanticCustomError
 
 from meshkit_chaos.scenario.environment import BinaryDescription, Demand
 from meshkit_chaos.scenario.filling import listed
 from meshkit_chaos.scenario.grammar_checks import ArgumentList
-from meshkit_chaos.scenario.grammar_values import Line, Looks, Span, Strict, VariableName, key, needed, told
+from meshkit_chaos.scenario.grammar_marks import Field, Looks, PlainValidator
+from meshkit_chaos.scenario.grammar_model import Strict
+from meshkit_chaos.scenario.grammar_values import Line, Span, VariableName, key, needed, told
 
 MOST_FORBIDDEN: Final = 50
 _DIGEST: Final = re.compile(r"(?:sha256:)?([0-9a-f]{64})")

@@ -4,21 +4,10 @@ from __future__ import annotations
 
 from typing import Annotated, Literal
 
-from pydantic import Tag
-
 from meshkit_chaos.scenario.filling import filled
-from meshkit_chaos.scenario.grammar_values import (
-    TAG_MARK,
-    Identifier,
-    Line,
-    Share,
-    Span,
-    SpanOrZero,
-    Strict,
-    key,
-    needed,
-    one_of_keys,
-)
+from meshkit_chaos.scenario.grammar_marks import Tag
+from meshkit_chaos.scenario.grammar_model import Strict
+from meshkit_chaos.scenario.grammar_values import TAG_MARK, Identifier, Line, Share, Span, SpanOrZero, key, needed, one_of_keys
 from meshkit_chaos.slo import Form, Objective
 
 ObservedPhase = Literal["baseline", "inject", "hold", "revert", "settle", "verify"]

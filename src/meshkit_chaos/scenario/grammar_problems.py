@@ -9,10 +9,10 @@ import re
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 
-from pydantic import BaseModel, ValidationError
-from pydantic_core import ErrorDetails
+from pydantic_core import ErrorDetails, ValidationError
 
 from meshkit_chaos.errors import Problem
+from meshkit_chaos.scenario.grammar_model import Strict
 from meshkit_chaos.scenario.grammar_shape import Place, fields_by_key, model_at
 from meshkit_chaos.scenario.grammar_values import TAG_MARK, flow, told
 from meshkit_chaos.scenario.near_names import close_names
@@ -62,7 +62,7 @@ def refusals(error: ValidationError) -> list[ErrorDetails]:
     return error.errors(include_url=False)
 
 
-def grammar_problems(every: Sequence[ErrorDetails], *, model: type[BaseModel], root: Node, path: str) -> list[Problem]:
+def grammar_problems(every: Sequence[ErrorDetails], *, model: type[Strict], root: Node, path: str) -> list[Problem]:
     """One Problem a refusal. A key that is missing because it is misspelt is told once, as misspelt."""
     errors = every[:_MOST_TOLD]
     nearest = {found["loc"]: _nearest_key(model, found["loc"], root) for found in errors if found["type"] == "extra_forbidden"}
@@ -84,7 +84,7 @@ def grammar_problems(every: Sequence[ErrorDetails], *, model: type[BaseModel], r
     return problems
 
 
-def _nearest_key(model: type[BaseModel], place: Place, root: Node) -> str | None:
+def _nearest_key(model: type[Strict], place: Place, root: Node) -> str | None:
     """The key that was meant: one that is not written beside it already, if there is such a one."""
     there = model_at(model, place[:-1])
     beside = _mapping_at(root.data, place[:-1])
@@ -107,7 +107,7 @@ def _mapping_at(data: Any, place: Place) -> Mapping[str, Any]:
     return data if isinstance(data, dict) else {}
 
 
-def _said(found: Mapping[str, Any], *, model: type[BaseModel], near: str | None) -> tuple[str, str]:
+def _said(found: Mapping[str, Any], *, model: type[Strict], near: str | None) -> tuple[str, str]:
     kind, place, context, value = found["type"], found["loc"], found.get("ctx", {}), found.get("input")
     match kind:
         case "extra_forbidden":
@@ -159,7 +159,7 @@ def _last_key(place: Place) -> str:
     return next((part for part in reversed(place) if isinstance(part, str) and not part.startswith(TAG_MARK)), "document")
 
 
-def _example(model: type[BaseModel], place: Place) -> str:
+def _example(model: type[Strict], place: Place) -> str:
     there = model_at(model, place[:-1])
     field = fields_by_key(there).get(str(place[-1])) if there is not None else None
     if field is None:

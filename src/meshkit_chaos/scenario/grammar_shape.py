@@ -9,15 +9,13 @@ import types
 from collections.abc import Iterator
 from typing import Annotated, Any, Union, get_args, get_origin
 
-from pydantic import BaseModel, Tag
-from pydantic.fields import FieldInfo
-
+from meshkit_chaos.scenario.grammar_model import KeyInfo, Strict, annotation_of, tag_of
 from meshkit_chaos.scenario.grammar_values import TAG_MARK
 
 Place = tuple[str | int, ...]
 
 
-def model_at(model: type[BaseModel], place: Place) -> type[BaseModel] | None:
+def model_at(model: type[Strict], place: Place) -> type[Strict] | None:
     """The model whose keys stand at ``place``."""
     annotation: Any = model
     for part in place:
@@ -27,7 +25,7 @@ def model_at(model: type[BaseModel], place: Place) -> type[BaseModel] | None:
     return next((found for found in _alternatives(annotation) if _is_model(found)), None)
 
 
-def fields_by_key(model: type[BaseModel]) -> dict[str, FieldInfo]:
+def fields_by_key(model: type[Strict]) -> dict[str, KeyInfo]:
     """The fields of a model by the key that a document uses."""
     return {field.alias or name: field for name, field in model.model_fields.items()}
 
@@ -37,8 +35,9 @@ def _below(annotation: Any, part: str | int) -> Any:
         return _tagged(annotation, part)
     for form in _alternatives(annotation):
         if _is_model(form):
-            if isinstance(part, str) and part in (fields := fields_by_key(form)):
-                return fields[part].annotation
+            for name, field in form.model_fields.items():
+                if part == (field.alias or name):
+                    return annotation_of(form, name)
         elif get_origin(form) is list and isinstance(part, int):
             return get_args(form)[0]
         elif get_origin(form) is dict and isinstance(part, str):
@@ -61,7 +60,7 @@ def _alternatives(annotation: Any) -> Iterator[Any]:
 def _tagged(annotation: Any, tag: str) -> Any:
     origin = get_origin(annotation)
     if origin is Annotated:
-        if any(isinstance(mark, Tag) and mark.tag == tag for mark in annotation.__metadata__):
+        if tag_of(annotation) == tag:
             return annotation
         return _tagged(get_args(annotation)[0], tag)
     if origin in {Union, types.UnionType}:
@@ -70,4 +69,4 @@ def _tagged(annotation: Any, tag: str) -> Any:
 
 
 def _is_model(form: Any) -> bool:
-    return isinstance(form, type) and issubclass(form, BaseModel)
+    return isinstance(form, type) and issubclass(form, Strict)

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import Annotated, Any
 
-from pydantic import Field, PlainValidator
 from pydantic_core import PydanticCustomError
 
 from meshkit_chaos.scenario.environment import Ready
 from meshkit_chaos.scenario.filling import filled
 from meshkit_chaos.scenario.grammar_checks import CheckText
-from meshkit_chaos.scenario.grammar_values import IDENTIFIER, Line, Looks, Span, Text, key, told
+from meshkit_chaos.scenario.grammar_marks import Field, Looks, PlainValidator
+from meshkit_chaos.scenario.grammar_values import IDENTIFIER, Line, Span, Text, key, told
 
 MOST_PORTS = 20
 MOST_FILES = 20

@@ -12,11 +12,12 @@ from collections.abc import Callable
 from functools import lru_cache
 from typing import Annotated, Any, Final, TypeVar, overload
 
-from pydantic import BaseModel, ConfigDict, Discriminator, Field, PlainValidator
 from pydantic_core import PydanticCustomError
 
 from meshkit_chaos.faults import parse_size, size_text
 from meshkit_chaos.scenario.filling import Fills, as_written
+from meshkit_chaos.scenario.grammar_marks import Discriminator, Looks, PlainValidator
+from meshkit_chaos.scenario.grammar_model import KeyInfo
 from meshkit_chaos.scenario.near_names import close_names
 from meshkit_chaos.slo import Band, Duration, Ratio
 
@@ -28,12 +29,6 @@ TAG_MARK: Final = "\0"
 
 Parsed = TypeVar("Parsed", Band, Duration, Ratio, int)
 Filled = TypeVar("Filled")
-
-
-class Strict(BaseModel):
-    """A mapping of a document: nothing is converted, nothing unknown is let through, nothing changes afterwards."""
-
-    model_config = ConfigDict(extra="forbid", strict=True, frozen=True, defer_build=True)
 
 
 @overload
@@ -51,12 +46,12 @@ def key(
     """
     shown: dict[str, Any] = {} if default is None else {"default": as_written(default)}
     extra = Fills(fills, shown) if fills is not None else shown
-    return Field(default=None, alias=alias, description=description, examples=examples, json_schema_extra=extra)
+    return KeyInfo(required=False, alias=alias, description=description, examples=examples, json_schema_extra=extra)
 
 
 def needed(description: str, *, examples: list[Any] | None = None, alias: str | None = None) -> Any:
     """A key that must be there."""
-    return Field(alias=alias, description=description, examples=examples)
+    return KeyInfo(required=True, alias=alias, description=description, examples=examples)
 
 
 def told(value: object) -> str:
@@ -193,20 +188,6 @@ def _name(pattern: re.Pattern[str], what: str) -> Callable[[Any], str]:
         raise _refuse("name", f"{told(text)} is not a name; expected {what}", f"write {proposal}" if fits else "")
 
     return read
-
-
-KIND: Final = "x-kind"
-"""Where a schema says what kind of value it is, among titles that only repeat the names of keys."""
-
-
-class Looks:
-    """What a kind of value looks like as JSON Schema. Unlike pydantic's own, it can stand in a union (it has a hash)."""
-
-    def __init__(self, title: str, **schema: Any) -> None:
-        self._schema = {KIND: title, **schema}
-
-    def __get_pydantic_json_schema__(self, core: object, handler: object) -> dict[str, Any]:  # pydantic's hook
-        return dict(self._schema)
 
 
 _DURATION_PATTERN = r"^([0-9]+(\.[0-9]+)?(ns|us|ms|s|m|h|d))+$"

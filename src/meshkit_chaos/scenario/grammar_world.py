@@ -9,20 +9,19 @@ from __future__ import annotations
 import math
 from typing import Annotated, Any, Literal
 
-from pydantic import BeforeValidator, Discriminator, Field, PlainValidator, Tag
 from pydantic_core import PydanticCustomError
 
 from meshkit_chaos.scenario.environment import SimulatedMesh
 from meshkit_chaos.scenario.filling import usual
 from meshkit_chaos.scenario.grammar_lease import LeaseText
+from meshkit_chaos.scenario.grammar_marks import BeforeValidator, Discriminator, Field, Looks, PlainValidator, Tag
+from meshkit_chaos.scenario.grammar_model import Strict
 from meshkit_chaos.scenario.grammar_values import (
     TAG_MARK,
     Identifier,
     Line,
-    Looks,
     Span,
     SpanOrZero,
-    Strict,
     Text,
     Version,
     key,

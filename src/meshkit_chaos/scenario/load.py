@@ -10,7 +10,7 @@ import hashlib
 from typing import Any
 
 from msgspec import Struct
-from pydantic import ValidationError
+from pydantic_core import ValidationError
 
 from meshkit_chaos.errors import Problem
 from meshkit_chaos.scenario.admission import Loaded, admitted, loaded, without_echoes

@@ -12,17 +12,18 @@ from collections.abc import Iterator
 from functools import cache
 from typing import Any, Final, Literal
 
-from pydantic import BaseModel
+from pydantic.json_schema import GenerateJsonSchema
 
 from meshkit_chaos.scenario.grammar import ScenariosText
 from meshkit_chaos.scenario.grammar_checks import CheckText
-from meshkit_chaos.scenario.grammar_values import KIND, Strict
+from meshkit_chaos.scenario.grammar_marks import KIND
+from meshkit_chaos.scenario.grammar_model import Strict, schema_of
 from meshkit_chaos.scenario.grammar_world import TestsText
 from meshkit_chaos.scenario.kinds.choosing import kinds_explained
 from meshkit_chaos.scenario.kinds.table import KINDS, document_of
 
 DocumentKind = Literal["scenarios", "environment", "tests"]
-_MODELS: Final[dict[str, type[BaseModel]]] = {
+_MODELS: Final[dict[str, type[Strict]]] = {
     "scenarios": ScenariosText,
     "tests": TestsText,
 }
@@ -54,7 +55,7 @@ def json_schema(document: DocumentKind) -> dict[str, Any]:
     return schema
 
 
-def _alternative_keys(model: type[BaseModel]) -> Iterator[tuple[str, tuple[str, ...]]]:
+def _alternative_keys(model: type[Strict]) -> Iterator[tuple[str, tuple[str, ...]]]:
     """The mappings below ``model`` that take exactly one of some keys, with those keys."""
     for below in model.__subclasses__():
         if keys := getattr(below, "ONE_OF", ()):
@@ -84,7 +85,7 @@ def _any_of(meanings: list[dict[str, Any]]) -> dict[str, Any]:
     return (meanings[0] if len(forms) == 1 else notes | {"anyOf": forms}) | {"description": description}
 
 
-def model_schema(model: type[BaseModel], *, title: str) -> dict[str, Any]:
+def model_schema(model: type[Strict], *, title: str) -> dict[str, Any]:
     """The schema of a grammar's model, before what pydantic cannot say of it is added."""
     raw = json.loads(_as_pydantic_has_it(model))
     definitions = {_name(name): _draft_7(schema) for name, schema in sorted(raw.pop("$defs", {}).items())}
@@ -94,9 +95,9 @@ def model_schema(model: type[BaseModel], *, title: str) -> dict[str, Any]:
 
 
 @cache
-def _as_pydantic_has_it(model: type[BaseModel]) -> str:
+def _as_pydantic_has_it(model: type[Strict]) -> str:
     """As text, so that each caller changes a copy of its own."""
-    return json.dumps(model.model_json_schema(ref_template="#/definitions/{model}"))
+    return json.dumps(GenerateJsonSchema(ref_template="#/definitions/{model}").generate(schema_of(model)))
 
 
 def _draft_7(schema: Any) -> Any:

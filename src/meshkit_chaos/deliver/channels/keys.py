@@ -10,13 +10,14 @@ import re
 from abc import abstractmethod
 from typing import Annotated, Any, Final
 
-from pydantic import AfterValidator, BeforeValidator, Field
 from pydantic_core import PydanticCustomError
 
 from meshkit_chaos.deliver.channels.channel import TIMEOUT, Channel, ServerReach
 from meshkit_chaos.scenario.findings import At
+from meshkit_chaos.scenario.grammar_marks import AfterValidator, BeforeValidator, Field
 from meshkit_chaos.scenario.grammar_metrics import ReferenceText, TlsText
-from meshkit_chaos.scenario.grammar_values import Line, Span, Strict, key
+from meshkit_chaos.scenario.grammar_model import Strict
+from meshkit_chaos.scenario.grammar_values import Line, Span, key
 from meshkit_chaos.scenario.metric_sources import SecretRef, TlsFiles
 
 _USERINFO: Final = re.compile(r"[a-zA-Z][a-zA-Z0-9+.-]*://[^/?#]*@")

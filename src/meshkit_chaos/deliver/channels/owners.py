@@ -9,7 +9,8 @@ from msgspec import Struct
 from meshkit_chaos.deliver.channels.channel import Channel
 from meshkit_chaos.deliver.channels.mail.settings import Email, lint_mail_address
 from meshkit_chaos.scenario.findings import At
-from meshkit_chaos.scenario.grammar_values import Line, Strict, key
+from meshkit_chaos.scenario.grammar_model import Strict
+from meshkit_chaos.scenario.grammar_values import Line, key
 
 
 class OwnerText(Strict):
@@ -22,7 +23,7 @@ class OwnerText(Strict):
     teams: Line | None = key("The address, as Teams knows it.", examples=["ann@example.com"])
 
     def settings(self, name: str) -> Owner:
-        return Owner(name=name, **{channel: known for channel, known in self if known})
+        return Owner(name=name, **{channel: known for channel, known in vars(self).items() if known})
 
 
 class Owner(Struct, frozen=True, kw_only=True):

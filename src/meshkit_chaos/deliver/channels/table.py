@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from typing import Annotated, Any, Final
 
-from pydantic import BeforeValidator, model_validator
 from pydantic_core import PydanticCustomError
 
 from meshkit_chaos.deliver.channels.alertmanager.settings import Alertmanager, AlertmanagerText
@@ -19,8 +18,10 @@ from meshkit_chaos.deliver.channels.slack_webhook.settings import SlackWebhook, 
 from meshkit_chaos.deliver.channels.teams.settings import Teams, TeamsText
 from meshkit_chaos.deliver.channels.webhook.settings import Webhook, WebhookText
 from meshkit_chaos.scenario.findings import At
+from meshkit_chaos.scenario.grammar_marks import BeforeValidator, model_validator
 from meshkit_chaos.scenario.grammar_metrics import exactly_one
-from meshkit_chaos.scenario.grammar_values import Identifier, Strict, key, needed
+from meshkit_chaos.scenario.grammar_model import Strict
+from meshkit_chaos.scenario.grammar_values import Identifier, key, needed
 
 
 def _no_address(value: Any) -> Any:

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from typing import Any, Literal
 
-from pydantic import create_model
-
 from meshkit_chaos.scenario.findings import At
 from meshkit_chaos.scenario.grammar_environment import EnvironmentText
 from meshkit_chaos.scenario.grammar_shape import fields_by_key
@@ -42,4 +40,4 @@ def _likeliest(written: dict[str, Any]) -> type[EnvironmentText]:
     """For a missing or misspelt kind: the grammar that knows most of the keys, made to refuse that kind."""
     grammar: type[EnvironmentText] = document_of(max(KINDS, key=lambda name: len(written.keys() & _keys(name)))).grammar
     names: Any = Literal[tuple(KINDS)]
-    return create_model("AnyKindText", __base__=grammar, kind=(names, needed(kinds_explained())))
+    return type("AnyKindText", (grammar,), {"__annotations__": {"kind": names}, "kind": needed(kinds_explained())})

@@ -4,11 +4,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Annotated, ClassVar, Final
 
-from pydantic import Field
-
 from meshkit_chaos.deliver.channels.channel import Channel
 from meshkit_chaos.deliver.channels.keys import Address, ChannelKeys, Names, Secret, base_address, lint_address, reference
 from meshkit_chaos.scenario.findings import At
+from meshkit_chaos.scenario.grammar_marks import Field
 from meshkit_chaos.scenario.grammar_values import Line, Span, key, needed
 from meshkit_chaos.scenario.metric_sources import SecretRef
 from meshkit_chaos.slo import Duration

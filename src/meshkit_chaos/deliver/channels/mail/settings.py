@@ -4,13 +4,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Annotated, Final, Literal
 
-from pydantic import Field
-
 from meshkit_chaos.deliver.channels.channel import Channel
 from meshkit_chaos.deliver.channels.keys import ChannelKeys, Names, Secret, lint_login, loopback, reference
 from meshkit_chaos.deliver.channels.mail_address import mail_address
 from meshkit_chaos.errors import Severity
 from meshkit_chaos.scenario.findings import At
+from meshkit_chaos.scenario.grammar_marks import Field
 from meshkit_chaos.scenario.grammar_values import Line, key, needed
 from meshkit_chaos.scenario.metric_sources import SecretRef
 

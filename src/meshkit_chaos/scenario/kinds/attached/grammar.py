@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import ClassVar, Literal
 
-from pydantic import model_validator
 from pydantic_core import PydanticCustomError
 
 from meshkit_chaos.scenario.environment import (
@@ -13,15 +12,10 @@ from meshkit_chaos.scenario.environment import (
 )
 from meshkit_chaos.scenario.grammar_checks import ArgumentList, CheckText
 from meshkit_chaos.scenario.grammar_environment import EnvironmentText
+from meshkit_chaos.scenario.grammar_marks import model_validator
 from meshkit_chaos.scenario.grammar_metrics import exactly_one
-from meshkit_chaos.scenario.grammar_values import (
-    Line,
-    Span,
-    SpanOrZero,
-    Strict,
-    key,
-    needed,
-)
+from meshkit_chaos.scenario.grammar_model import Strict
+from meshkit_chaos.scenario.grammar_values import Line, Span, SpanOrZero, key, needed
 from meshkit_chaos.scenario.kinds.attached.managers import Manager
 
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import Annotated, Any
 
-from pydantic import Discriminator, Field, Tag, model_validator
 from pydantic_core import PydanticCustomError
 
 from meshkit_chaos.scenario.environment import EnvironmentDescription
@@ -12,10 +11,12 @@ from meshkit_chaos.scenario.filling import listed
 from meshkit_chaos.scenario.grammar_checks import ArgumentList
 from meshkit_chaos.scenario.grammar_drain import DrainText
 from meshkit_chaos.scenario.grammar_environment import MOST_MEMBERS, CountedMembers, EnvironmentText, ListedMember
+from meshkit_chaos.scenario.grammar_marks import Discriminator, Field, Tag, model_validator
 from meshkit_chaos.scenario.grammar_membership import MembershipText
+from meshkit_chaos.scenario.grammar_model import Strict
 from meshkit_chaos.scenario.grammar_native import BinaryText
 from meshkit_chaos.scenario.grammar_started import Ports, ReadyText
-from meshkit_chaos.scenario.grammar_values import TAG_MARK, Identifier, Line, Span, Strict, Text, VariableName, key, needed
+from meshkit_chaos.scenario.grammar_values import TAG_MARK, Identifier, Line, Span, Text, VariableName, key, needed
 from meshkit_chaos.scenario.kinds.compose.settings import ComposeSettings
 
 _MOST_OTHERS = 20

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import Annotated, ClassVar, Final
 
-from pydantic import Field, model_validator
-
 from meshkit_chaos.scenario.grammar_drain import DrainText
 from meshkit_chaos.scenario.grammar_environment import MOST_MEMBERS, EnvironmentText
+from meshkit_chaos.scenario.grammar_marks import Field, model_validator
 from meshkit_chaos.scenario.grammar_metrics import exactly_one
-from meshkit_chaos.scenario.grammar_values import Identifier, Line, Span, Strict, key, needed
+from meshkit_chaos.scenario.grammar_model import Strict
+from meshkit_chaos.scenario.grammar_values import Identifier, Line, Span, key, needed
 from meshkit_chaos.scenario.kinds.kubernetes.settings import KubernetesMesh, ManifestFiles, PauseHelper, ReachBy, StopBy
 from meshkit_chaos.slo import Duration
 

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from typing import Annotated, Any, Literal
 
-from pydantic import Discriminator, Field, Tag
-
 from meshkit_chaos.scenario.environment import (
     ClientDescription,
     EnvironmentDescription,
@@ -15,21 +13,12 @@ from meshkit_chaos.scenario.filling import listed
 from meshkit_chaos.scenario.grammar_checks import ArgumentList
 from meshkit_chaos.scenario.grammar_drain import DrainText
 from meshkit_chaos.scenario.grammar_environment import EnvironmentText
+from meshkit_chaos.scenario.grammar_marks import Discriminator, Field, Tag
 from meshkit_chaos.scenario.grammar_membership import MembershipText
+from meshkit_chaos.scenario.grammar_model import Strict
 from meshkit_chaos.scenario.grammar_native import BinaryText
 from meshkit_chaos.scenario.grammar_started import Files, Ports, ReadyText, user_key
-from meshkit_chaos.scenario.grammar_values import (
-    TAG_MARK,
-    Identifier,
-    Line,
-    Size,
-    Span,
-    Strict,
-    Text,
-    VariableName,
-    key,
-    needed,
-)
+from meshkit_chaos.scenario.grammar_values import TAG_MARK, Identifier, Line, Size, Span, Text, VariableName, key, needed
 from meshkit_chaos.scenario.kinds.process.grammar_certificates import CertificatesText
 from meshkit_chaos.scenario.kinds.process.grammar_dependencies import MOST_DEPENDENCIES, DependencyText
 

@@ -7,11 +7,11 @@ from __future__ import annotations
 
 from typing import Annotated, Literal
 
-from pydantic import Field
-
 from meshkit_chaos.scenario.certificates import FILES, Certificates
 from meshkit_chaos.scenario.filling import listed
-from meshkit_chaos.scenario.grammar_values import Identifier, Line, Span, Strict, key
+from meshkit_chaos.scenario.grammar_marks import Field
+from meshkit_chaos.scenario.grammar_model import Strict
+from meshkit_chaos.scenario.grammar_values import Identifier, Line, Span, key
 
 MOST_NAMES = 50
 

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from meshkit_chaos.scenario.environment import DependencyDescription
 from meshkit_chaos.scenario.grammar_checks import ArgumentList
+from meshkit_chaos.scenario.grammar_model import Strict
 from meshkit_chaos.scenario.grammar_started import Files, Ports, ReadyText, user_key
-from meshkit_chaos.scenario.grammar_values import Identifier, Line, Strict, Text, VariableName, key, needed
+from meshkit_chaos.scenario.grammar_values import Identifier, Line, Text, VariableName, key, needed
 
 MOST_DEPENDENCIES = 20
 

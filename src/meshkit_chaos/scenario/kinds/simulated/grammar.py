@@ -7,11 +7,8 @@ from meshkit_chaos.scenario.environment import (
 )
 from meshkit_chaos.scenario.filling import usual
 from meshkit_chaos.scenario.grammar_lease import LeaseText
-from meshkit_chaos.scenario.grammar_values import (
-    Span,
-    Strict,
-    key,
-)
+from meshkit_chaos.scenario.grammar_model import Strict
+from meshkit_chaos.scenario.grammar_values import Span, key
 from meshkit_chaos.scenario.kinds.process.grammar import ProcessText
 
 

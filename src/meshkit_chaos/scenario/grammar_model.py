@@ -1,0 +1,189 @@
+"""A mapping of a document as a class: its keys are annotated attributes, and pydantic-core validates by them.
+
+pydantic's ``BaseModel`` does the same, but importing it and letting it inspect the grammar would be two fifths of ``lint``.
+Here a class costs nothing until a document needs it, and pydantic itself is only imported to write JSON Schema.
+"""
+
+from __future__ import annotations
+
+import sys
+from abc import ABC
+from collections.abc import Callable, Mapping
+from functools import cache
+from types import NoneType, UnionType
+from typing import Annotated, Any, ClassVar, Final, Literal, Self, Union, get_args, get_origin
+
+from msgspec import Struct, structs
+from pydantic_core import CoreConfig, CoreSchema, SchemaValidator
+from pydantic_core import core_schema as core
+
+from meshkit_chaos.scenario import grammar_marks as marks
+
+_CONFIG: Final = CoreConfig(strict=True, extra_fields_behavior="forbid")
+_PLAIN: Final = (str, int, float, bool)
+
+
+class KeyInfo(Struct, frozen=True, kw_only=True):
+    """What ``key`` or ``needed`` says of a key. ``json_schema_extra``: more for its JSON Schema, or a function that adds it."""
+
+    required: bool
+    description: str
+    alias: str | None = None
+    examples: list[Any] | None = None
+    json_schema_extra: dict[str, Any] | Callable[[dict[str, Any]], None] | None = None
+
+
+class Strict(ABC):  # only its subclasses have keys
+    """A mapping of a document: nothing is converted, nothing unknown is let through, nothing changes afterwards."""
+
+    # pydantic-core fills these
+    __slots__ = ("__dict__", "__pydantic_extra__", "__pydantic_fields_set__", "__pydantic_private__")
+    __pydantic_fields_set__: set[str]
+    model_fields: ClassVar[dict[str, KeyInfo]] = {}
+    model_config: ClassVar[dict[str, Any]] = {"extra": "forbid"}  # the writer of JSON Schema asks for it
+
+    def __init_subclass__(cls) -> None:
+        cls.model_fields = {name: found for name, found in _attributes(cls).items() if isinstance(found, KeyInfo)}
+
+    def __init__(self, **written: Any) -> None:
+        _validator(type(self)).validate_python(written, self_instance=self)
+
+    def __setattr__(self, name: str, value: object) -> None:
+        raise AttributeError(f"{type(self).__name__} is frozen: {name} cannot be set")
+
+    def __repr__(self) -> str:
+        return f"{type(self).__name__}({vars(self)})"
+
+    @classmethod
+    def model_validate(cls, data: object) -> Self:
+        """Raises ValidationError with all that is wrong."""
+        text: Self = _validator(cls).validate_python(data)
+        return text
+
+    @property
+    def model_fields_set(self) -> set[str]:
+        """The keys that were written."""
+        return self.__pydantic_fields_set__
+
+    def model_copy(self, *, update: Mapping[str, Any]) -> Self:
+        """The same with other values for some keys, which are not checked."""
+        text = object.__new__(type(self))
+        vars(text).update(vars(self), **update)
+        object.__setattr__(text, "__pydantic_fields_set__", self.model_fields_set | update.keys())
+        return text
+
+
+def annotation_of(model: type[Strict], name: str) -> Any:
+    """The type of a key, with its marks."""
+    owner = next(one for one in model.__mro__ if name in vars(one))
+    written = owner.__annotations__[name]
+    return _resolved(written, owner.__module__) if isinstance(written, str) else written
+
+
+def schema_of(annotation: Any) -> CoreSchema:
+    """What pydantic-core validates a type by, and pydantic writes its JSON Schema from."""
+    schemas = _Schemas()
+    return core.definitions_schema(schemas.of(annotation), list(schemas.models.values()))
+
+
+@cache
+def _resolved(annotation: str, module: str) -> Any:
+    # As `typing.get_type_hints` does it, which would compile and walk `Span | None` anew for each of a hundred keys.
+    return eval(annotation, vars(sys.modules[module]))  # noqa: S307  # an annotation in our own source, never a document's text
+
+
+@cache
+def _validator(model: type) -> SchemaValidator:
+    return SchemaValidator(schema_of(model), _CONFIG)
+
+
+def _attributes(model: type) -> dict[str, Any]:
+    """Its own and those that it inherits, in the order of their first declaration."""
+    return {name: found for one in reversed(model.__mro__[:-1]) for name, found in vars(one).items()}
+
+
+class _Schemas:
+    """Each mapping is defined once in ``models`` and referred to: steps hold steps."""
+
+    def __init__(self) -> None:
+        self.models: dict[str, Any] = {}
+
+    def of(self, annotation: Any) -> Any:
+        origin, parts = get_origin(annotation), get_args(annotation)
+        if origin is Annotated:
+            return self._marked(parts[0], parts[1:])
+        if origin in {Union, UnionType}:
+            forms = [self.of(part) for part in parts if part is not NoneType]
+            either = forms[0] if len(forms) == 1 else core.union_schema(forms)
+            return core.nullable_schema(either) if NoneType in parts else either
+        if origin is Literal:
+            return core.literal_schema(list(parts))
+        if origin is list:
+            return core.list_schema(self.of(parts[0]))
+        if origin is dict:
+            return core.dict_schema(self.of(parts[0]), self.of(parts[1]))
+        return {"type": annotation.__name__} if annotation in _PLAIN else self._mapping(annotation)
+
+    def _marked(self, kind: Any, several: tuple[object, ...]) -> Any:
+        """The last mark is the outermost."""
+        if not several:
+            return self.of(kind)
+        match several[-1]:
+            case marks.PlainValidator(read):
+                return core.no_info_plain_validator_function(read)
+            case marks.Discriminator(choose, error, message):
+                forms = {tag_of(form): self.of(form) for form in get_args(kind)}
+                return core.tagged_union_schema(forms, choose, custom_error_type=error, custom_error_message=message)
+            case marks.Tag():
+                return self._marked(kind, several[:-1])
+        return self._around(self._marked(kind, several[:-1]), several[-1])
+
+    def _around(self, inner: Any, mark: object) -> Any:
+        match mark:
+            case marks.Looks(schema=looks):
+                return inner | {"metadata": {"pydantic_js_functions": [lambda *_: dict(looks)]}}
+            case marks.Field():
+                return _limited(inner, {name: limit for name, limit in structs.asdict(mark).items() if limit is not None})
+            case marks.BeforeValidator(read, wider):
+                return core.no_info_before_validator_function(read, inner, json_schema_input_schema=wider and self.of(wider))
+            case marks.AfterValidator(read):
+                return core.no_info_after_validator_function(read, inner)
+            case marks.BesideValidator(compare):
+                return core.with_info_after_validator_function(lambda value, info: compare(value, info.data), inner)
+        raise TypeError(f"{mark!r} is no mark of the grammar; take it from {marks.__name__}")
+
+    def _mapping(self, model: Any) -> Any:
+        if not (isinstance(model, type) and issubclass(model, Strict)):
+            raise TypeError(f"a document cannot hold a {model!r}; give the type a PlainValidator")
+        name = f"{model.__module__}.{model.__qualname__}"
+        if name not in self.models:
+            self.models[name] = None  # begun: a key of it may be of its own type
+            keys = {key: self._key(annotation_of(model, key), info) for key, info in model.model_fields.items()}
+            schema: Any = core.model_schema(model, core.model_fields_schema(keys, model_name=model.__name__), config=_CONFIG)
+            for method in _attributes(model).values():
+                if hasattr(method, "validates"):
+                    schema = core.no_info_after_validator_function(method, schema)
+            self.models[name] = schema | {"ref": name}
+        return core.definition_reference_schema(name)
+
+    def _key(self, annotation: Any, info: KeyInfo) -> core.ModelField:
+        schema = self.of(annotation)
+        shown = {"description": info.description} | ({"examples": info.examples} if info.examples else {})
+        return core.model_field(
+            schema if info.required else core.with_default_schema(schema, default=None),
+            validation_alias=info.alias,
+            metadata={"pydantic_js_updates": shown, "pydantic_js_extra": info.json_schema_extra},
+        )
+
+
+def tag_of(form: Any) -> str | None:
+    """The tag of one form of a union."""
+    return next((mark.tag for mark in get_args(form) if isinstance(mark, marks.Tag)), None)
+
+
+def _limited(schema: Any, limits: dict[str, Any]) -> Any:
+    if schema["type"] == "function-before":
+        return schema | {"schema": _limited(schema["schema"], limits)}
+    if schema["type"] in {"str", "int", "float", "list", "dict"}:
+        return schema | limits
+    return core.chain_schema([schema, core.str_schema(**limits)])  # a text that a function has read
