@@ -9,13 +9,14 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import Final
 
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from meshkit_chaos.culprit.trials import StrikeAim
 from meshkit_chaos.dashboard.changes.blame import SCENARIO_RESULTS, explaining_change, since_last_pass
 from meshkit_chaos.dashboard.changes.lasting_changes import lasting_changes, runs_in_order
 from meshkit_chaos.dashboard.shared.branches import branch_of
 from meshkit_chaos.history.besides import besides
+from meshkit_chaos.history.clusters import cluster_of, only_in, seen_once
 from meshkit_chaos.history.model import Ask, HistoryReader, PastScenario
 
 _MOST_AIMS: Final = 3
@@ -44,10 +45,17 @@ def red_nights(
 ) -> list[RedNight]:
     """One for each scenario that has failed, the most severe first. ``branch`` None: that of its newest failure."""
     subject = {"branch": branch} if branch else {}
-    ask = Ask(scenarios=tuple(scenarios), environment_class=environment_class, subject=subject, newest=SCENARIO_RESULTS)
-    results = [one for one in reader.results(ask) if one.verdict in ("pass", "fail") and one.subject.get("commit")]
-    found = [night for name in scenarios if (night := _red_night([one for one in results if one.scenario == name]))]
+    ask = Ask(environment_class=environment_class, subject=subject, newest=SCENARIO_RESULTS)
+    found = [night for name in scenarios if (night := _red_night(_series(reader, structs.replace(ask, scenarios=(name,)))))]
     return sorted(found, key=lambda night: -_SEVERITIES.index(night.failed.severity))
+
+
+def _series(reader: HistoryReader, ask: Ask) -> list[PastScenario]:
+    """Passes and failures that name their commit; of the cluster that failed last, if that has a past."""
+    failed = reader.results(structs.replace(ask, verdicts=("fail",), newest=1))
+    there = reader.results(only_in(cluster_of(failed[0]), ask)) if failed and cluster_of(failed[0]) else ()
+    results = reader.results(ask) if seen_once(there) else there
+    return [one for one in results if one.verdict in ("pass", "fail") and one.subject.get("commit")]
 
 
 def _red_night(results: Sequence[PastScenario]) -> RedNight | None:

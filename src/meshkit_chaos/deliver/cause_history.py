@@ -15,6 +15,7 @@ from msgspec import structs
 from meshkit_chaos.deliver.branches import SHARED, tracked_branch
 from meshkit_chaos.deliver.cause import UNPROVEN, Cause, CauseKind
 from meshkit_chaos.history.besides import besides
+from meshkit_chaos.history.clusters import cluster_of, is_throwaway
 from meshkit_chaos.history.model import Ask, HistoryReader, PastInvocation, PastScenario
 from meshkit_chaos.slo import Duration
 
@@ -44,7 +45,7 @@ class CauseHistory:
     """The results of one invocation among those before and after it. By scenario × class, newest first.
 
     ``kept``: branches that have nightlies. ``former``: scenarios by ids that they had before they were renamed; their results
-    are here under the present id.
+    are here under the present id. ``cluster``: whose results these are; empty where they are everybody's.
     """
 
     invocation: PastInvocation
@@ -54,6 +55,7 @@ class CauseHistory:
     former: dict[str, str]
     line: dict[tuple[str, str], tuple[PastScenario, ...]]
     every: dict[tuple[str, str], tuple[PastScenario, ...]]
+    cluster: str = ""
 
     @property
     def branch(self) -> str:
@@ -83,12 +85,15 @@ def cause_history(
     """Ask history for what went before. The results that are given count instead of what history holds of this invocation.
 
     ``nightly``: pairs in the subject of a nightly; empty where nothing tells one. Where it ran in a cluster, only that
-    cluster's results are read.
+    cluster's results are read, unless it was made for this run.
     """
     branch = invocation.subject.get("branch", "")
-    here = {"cluster": cluster} if (cluster := cluster_of(invocation)) else {}
     former = former_ids(results, history)
     names = tuple(sorted({one.scenario for one in results} | former.keys()))
+    cluster = cluster_of(invocation)
+    if cluster and names and is_throwaway(invocation, history, Ask(scenarios=names, newest=LINE_RESULTS)):
+        cluster = ""
+    here = {"cluster": cluster} if cluster else {}
 
     def asked(count: int, **subject: str) -> list[PastScenario]:
         found = history.results(Ask(scenarios=names, subject=here | subject, newest=count)) if names else ()
@@ -106,6 +111,7 @@ def cause_history(
         nightly=nightly,
         kept=frozenset(known | ({branch} if _is_nightly(invocation, nightly) else set())),
         former=former,
+        cluster=cluster,
         line=_grouped((one for one in (*line, *own) if branch_of(one) == branch), invocation, counting),
         every=_grouped((*every, *nights), invocation, counting),
     )
@@ -135,10 +141,6 @@ def _is_nightly(one: PastScenario | PastInvocation, nightly: dict[str, str]) -> 
 
 def branch_of(result: PastScenario) -> str:
     return result.subject.get("branch", "")
-
-
-def cluster_of(one: PastScenario | PastInvocation) -> str:
-    return one.subject.get("cluster", "")
 
 
 def _grouped(

@@ -13,7 +13,8 @@ from msgspec import structs
 
 from meshkit_chaos.deliver.branches import SHARED
 from meshkit_chaos.deliver.cause import UNPROVEN, Cause
-from meshkit_chaos.deliver.cause_history import GONE, LINE_RESULTS, CauseHistory, clean_row, cluster_of, renamed, shows
+from meshkit_chaos.deliver.cause_history import GONE, LINE_RESULTS, CauseHistory, clean_row, renamed, shows
+from meshkit_chaos.history.clusters import cluster_of, seen_once
 from meshkit_chaos.history.model import Ask, HistoryReader
 from meshkit_chaos.judge.verdict import VerdictName
 
@@ -30,6 +31,8 @@ def others_are_clean(history: HistoryReader, around: CauseHistory, members: Sequ
             found = history.results(Ask(scenarios=names, subject={"cluster": cluster, **subject}, newest=LINE_RESULTS))
             line = tuple(one for one in renamed(found, around.former) if one.environment_class == cause.environment_class)
             if not line or line[0].at < around.invocation.at - GONE.ns:
+                continue
+            if not around.cluster and seen_once(line):  # it was thrown away, and those that came after it have counted
                 continue
             there = {(cause.scenario, cause.environment_class): line}
             if clean_row(replace(around, line=there, every=there), [cause], branch) < row:

@@ -13,13 +13,14 @@ from msgspec import structs
 
 from meshkit_chaos.deliver.action import Action, Delivery, Occasion, Ticket
 from meshkit_chaos.deliver.cause import Cause, digest
-from meshkit_chaos.deliver.cause_history import branch_of, cause_history, cluster_of, merged, occurrences
+from meshkit_chaos.deliver.cause_history import branch_of, cause_history, merged, occurrences
 from meshkit_chaos.deliver.deciding_causes import ChannelView, decide_causes
 from meshkit_chaos.deliver.message_parts import owners
 from meshkit_chaos.deliver.messages_nights import NightResults, clean_again, left_dirty, summary
 from meshkit_chaos.deliver.routing import Topic, reason
 from meshkit_chaos.deliver.settings import Routing
 from meshkit_chaos.deliver.threads import Thread, opened, threads
+from meshkit_chaos.history.clusters import cluster_of
 from meshkit_chaos.history.model import Ask, HistoryReader, PastInvocation, PastScenario
 from meshkit_chaos.slo import Duration
 
@@ -150,7 +151,7 @@ def _dirty(view: ChannelView, scenarios: Sequence[PastScenario]) -> Iterator[Act
     classes: dict[str, list[PastScenario]] = {}
     for one in scenarios:
         classes.setdefault(one.environment_class, []).append(one)
-    cluster = cluster_of(view.around.invocation)
+    cluster = view.around.cluster
     for name, results in sorted(classes.items()):
         cause = Cause(kind="dirty", environment_class=name, shared=cluster and f"cluster {cluster}")
         thread = opened(cause.key, view.threads)

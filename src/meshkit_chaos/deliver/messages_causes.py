@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from meshkit_chaos.clock import minute
 from meshkit_chaos.deliver.branches import place_of
 from meshkit_chaos.deliver.cause import UNPROVEN, WORDS, Cause
-from meshkit_chaos.deliver.cause_history import CauseHistory, Occurrence, Since, cluster_of, passed_since, shows, since
+from meshkit_chaos.deliver.cause_history import CauseHistory, Occurrence, Since, passed_since, shows, since
 from meshkit_chaos.deliver.message import Message, Point, Section, Tone
 from meshkit_chaos.deliver.message_parts import (
     clearest_run,
@@ -26,6 +26,7 @@ from meshkit_chaos.deliver.message_parts import (
 )
 from meshkit_chaos.deliver.routing import weight
 from meshkit_chaos.deliver.settings import Routing
+from meshkit_chaos.history.clusters import cluster_of
 from meshkit_chaos.history.model import PastScenario
 from meshkit_chaos.judge.phrases import counted, listed
 

@@ -8,12 +8,13 @@ from functools import cached_property
 
 from meshkit_chaos.clock import minute
 from meshkit_chaos.deliver.cause import Cause
-from meshkit_chaos.deliver.cause_history import causes_of, cluster_of, passed_since
+from meshkit_chaos.deliver.cause_history import causes_of, passed_since
 from meshkit_chaos.deliver.message import Link, Message, Point, Section
 from meshkit_chaos.deliver.message_parts import TONES, commit_of, facts, filled, line, links, owners, short, why
 from meshkit_chaos.deliver.routing import weight
 from meshkit_chaos.deliver.settings import Routing
 from meshkit_chaos.gate.policy import Nightly
+from meshkit_chaos.history.clusters import cluster_of
 from meshkit_chaos.history.model import PastInvocation, PastScenario
 from meshkit_chaos.judge.phrases import counted, listed
 from meshkit_chaos.judge.verdict import VerdictName

@@ -16,6 +16,7 @@ from meshkit_chaos.gate.policy import Policy, Requirement
 from meshkit_chaos.gate.schedule import expected
 from meshkit_chaos.gate.selecting import exercises, only_simulated, selected
 from meshkit_chaos.gate.subject import LEAST, Subject
+from meshkit_chaos.history.clusters import cluster_of, only_in
 from meshkit_chaos.history.model import Ask, HistoryReader, PastInvocation, PastScenario
 from meshkit_chaos.history.renaming import other_names
 from meshkit_chaos.judge.verdict import VerdictName
@@ -131,11 +132,15 @@ def _trail(
 ) -> dict[str, tuple[PastScenario, ...]]:
     """What lay before the newest result of the subject: what came later is no part of how it came to that."""
     until: dict[int | None, list[str]] = {}
+    asks = []
     for name in suspects:
         own = tested.get(name)
         until.setdefault(own[0].at + 1 if own else None, []).append(name)
-    asks = (Ask(scenarios=tuple(names), before=before, newest=TRAIL) for before, names in until.items())
-    return _by_scenario(one for ask in asks for one in reader.results(ask))
+        failed = next((one for one in own or () if one.verdict == "fail"), None)
+        if failed is not None and cluster_of(failed):  # one night of many clusters fills the whole trail
+            asks.append(only_in(cluster_of(failed), Ask(scenarios=(name,), before=failed.at + 1, newest=TRAIL)))
+    asks += [Ask(scenarios=tuple(names), before=before, newest=TRAIL) for before, names in until.items()]
+    return _by_scenario({(one.invocation, one.scenario): one for ask in asks for one in reader.results(ask)}.values())
 
 
 def _nights(

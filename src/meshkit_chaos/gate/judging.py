@@ -26,6 +26,7 @@ from meshkit_chaos.gate.remedies import measured_command, override_command
 from meshkit_chaos.gate.seldom import seldom_accepted, too_often
 from meshkit_chaos.gate.selecting import in_class, only_simulated
 from meshkit_chaos.gate.sightings import sightings
+from meshkit_chaos.history.clusters import cluster_of, with_cluster
 from meshkit_chaos.history.model import PastRun, PastScenario
 from meshkit_chaos.history.striking import struck_alike, windows_of
 from meshkit_chaos.judge.phrases import counted, listed
@@ -124,7 +125,8 @@ def _failed(about: RequiredScenario) -> Item | None:
         bad = [name for name in about.wanted(result) if result.objectives.get(name) == "fail" and name not in about.waivers]
         itself = result.verdict == "fail" and not about.requirement.objectives and not explained(about, result)
         if bad or itself:
-            return item_of(about, "failed", f"{why}{_told(result, bad)}", remedy=_remedy(about, result, bad), verdict="fail")
+            sentence = with_cluster(result, f"{why}{_told(result, bad)}")
+            return item_of(about, "failed", sentence, remedy=_remedy(about, result, bad), verdict="fail")
     return None
 
 
@@ -195,16 +197,19 @@ def _not_in_each_cluster(about: RequiredScenario) -> Item | None:
     """A pass in one cluster does not make up for another whose job never ended, or proved nothing."""
     lacking: dict[str, Item] = {}
     for cluster in about.requirement.clusters:
-        there = replace(about, own=tuple(one for one in about.own if one.subject.get("cluster") == cluster))
+        there = replace(about, own=tuple(one for one in about.own if cluster_of(one) == cluster))
         if not there.own:
-            lacking[cluster] = item_of(about, "missing", "no result of this subject", remedy=_AGAIN)
+            lacking[cluster] = item_of(about, "missing", "no result of this subject")
         elif item := _undecided(there) or _unproven(there):
             lacking[cluster] = item
     if not lacking:
         return None
     first, *others = lacking
     more = f"; no pass from {listed(others)} either" if others else ""
-    return structs.replace(lacking[first], sentence=f"cluster {first}: {lacking[first].sentence}{more}")
+    unnamed = sorted(set(map(cluster_of, about.own)) - {"", *about.requirement.clusters})
+    misspelt = f"; not in the requirement: {listed(unnamed)}" if unnamed else ""
+    remedy = lacking[first].remedy or f"run it there with --subject cluster={first}, and import the results{misspelt}"
+    return structs.replace(lacking[first], sentence=f"cluster {first}: {lacking[first].sentence}{more}", remedy=remedy)
 
 
 def _from_the_future(about: RequiredScenario, result: PastScenario) -> Item:

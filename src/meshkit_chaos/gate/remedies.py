@@ -40,9 +40,10 @@ def nights_command(about: RequiredScenario, objective: str, nights: int) -> str:
     return _command(about, objective, f"--failing-runs {nights}")
 
 
-def moments_command(about: RequiredScenario, strikes: int, spread: int) -> str:
+def moments_command(about: RequiredScenario, strikes: int, spread: int, *, cluster: str) -> str:
     """Run a scenario so often, each time at another moment of its window."""
     pairs = {**about.subject.pairs, **({"branch": about.branch} if about.branch else {})}
+    pairs |= {"cluster": cluster} if cluster else {}
     subject = "".join(f" --subject {shlex.quote(f'{key}={value}')}" for key, value in pairs.items())
     return f"meshkit-chaos run {shlex.quote(about.scenario)} --repeat {strikes} --spread {Duration(spread or _USUAL)}{subject}"
 

@@ -13,6 +13,7 @@ from meshkit_chaos.gate.mending import LATELY, STRIKES, by_todays_limits, failed
 from meshkit_chaos.gate.nights import first_of, nights
 from meshkit_chaos.gate.policy import Failures, Policy
 from meshkit_chaos.gate.remedies import moments_command, nights_command
+from meshkit_chaos.history.clusters import cluster_of
 from meshkit_chaos.history.model import PastScenario
 from meshkit_chaos.judge.phrases import counted
 
@@ -28,11 +29,12 @@ def too_often(about: RequiredScenario, policy: Policy) -> Item | None:
     allowed = f"at most {limit.at_most} of {limit.nights} may fail"
     remedy = "find out why it fails, and wait until it does so no more"
     if about.requirement.failures is None:
-        passed = passed_since(about.own, _counting(about, policy))
+        passed, window, cluster = _least_mended(about, policy, limit)
         if passed >= STRIKES:
             return None
-        allowed = f"{counted(passed, 'strike')} passed since, and {STRIKES} would show that it was mended"
-        command = moments_command(about, STRIKES, failed_window(_counting(about, policy)))
+        where = f" in {cluster}" if cluster else ""
+        allowed = f"{counted(passed, 'strike')} passed since{where}, and {STRIKES} would show that it was mended"
+        command = moments_command(about, STRIKES, window, cluster=cluster)
         remedy = (
             f"if it was, strike this build at more moments: start chaos-on-demand with {STRIKES} repeats that are kept; "
             f"or run, with the --file, --env and --built of its nights, and import the results: {command}"
@@ -40,6 +42,17 @@ def too_often(about: RequiredScenario, policy: Policy) -> Item | None:
     name = next((name for name, verdict in failed[0].objectives.items() if verdict == "fail"), "")
     accept = f"; or accept that: {nights_command(about, name, len(failed))}" if name else ""
     return item_of(about, "failed", f"it passed, and {sentence}; {allowed}", remedy=f"{remedy}{accept}", verdict="pass")
+
+
+def _least_mended(about: RequiredScenario, policy: Policy, limit: Failures) -> tuple[int, int, str]:
+    """The fewest strikes that passed since a failure, its window, and its cluster if that has to pass by itself."""
+    counting, since = _counting(about, policy), first_of(limit, now=about.now)
+    failing = {cluster_of(one) for one in counting if one.verdict == "fail" and one.at >= since}
+    found = []
+    for cluster in (*sorted(failing.intersection(about.requirement.clusters)), ""):
+        own, every = ([one for one in results if cluster in ("", cluster_of(one))] for results in (about.own, counting))
+        found.append((passed_since(own, every), failed_window(every), cluster))
+    return min(found, key=lambda one: one[0])
 
 
 def limit_of(about: RequiredScenario) -> Failures | None:

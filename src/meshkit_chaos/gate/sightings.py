@@ -6,11 +6,12 @@ from collections.abc import Iterable
 
 from meshkit_chaos.gate.cases import RequiredScenario, simply_good
 from meshkit_chaos.gate.decision import Code, Sighting
+from meshkit_chaos.history.clusters import series_of
 from meshkit_chaos.history.model import PastScenario
 
 
 def sightings(about: RequiredScenario, code: Code) -> tuple[Sighting | None, Sighting | None]:
-    """The first bad result of the present streak, and the good one before it; of the scenario in its class.
+    """The first bad result of the present streak, and the good one before it; of the scenario in its class and cluster.
 
     Looked for on the branch of the newest result, and if it never passed there, on any: what an old release does in between
     neither ends a streak nor is what lies before it. Of a failure that a later success followed, the streak that it ended; of
@@ -19,8 +20,10 @@ def sightings(about: RequiredScenario, code: Code) -> tuple[Sighting | None, Sig
     if code == "regression":
         return None, None
     branch = about.newest.subject.get("branch") if about.newest is not None else None
-    own = _turn(about, code, [one for one in about.trail if one.subject.get("branch") == branch])
-    return own if own[1] is not None else _turn(about, code, about.trail)
+    failed = next((one for one in (*about.own, *about.trail) if one.verdict == "fail"), None)
+    trail = series_of(failed, about.trail) if failed is not None and code == "failed" else about.trail
+    own = _turn(about, code, [one for one in trail if one.subject.get("branch") == branch])
+    return own if own[1] is not None else _turn(about, code, trail)
 
 
 def _turn(about: RequiredScenario, code: Code, trail: Iterable[PastScenario]) -> tuple[Sighting | None, Sighting | None]:

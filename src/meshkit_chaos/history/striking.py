@@ -11,6 +11,7 @@ from typing import Final
 
 from msgspec import structs
 
+from meshkit_chaos.history.clusters import cluster_of
 from meshkit_chaos.history.model import PastRun, PastScenario
 from meshkit_chaos.judge.moments import covered
 from meshkit_chaos.judge.phrases import counted, say
@@ -72,4 +73,5 @@ def moments_told(results: Sequence[PastScenario]) -> str:
     moments = {run.moment for one in struck for run in one.runs if run.moment is not None}
     if window <= 0 or not moments:
         return ""
-    return f"{counted(len(struck), 'night')} struck at {counted(len(moments), 'moment')} over {say(window)}"
+    unit = "job" if any(map(cluster_of, struck)) else "night"
+    return f"{counted(len(struck), unit)} struck at {counted(len(moments), 'moment')} over {say(window)}"

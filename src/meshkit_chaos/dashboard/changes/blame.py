@@ -21,6 +21,7 @@ from meshkit_chaos.dashboard.changes.lasting_changes import (
 from meshkit_chaos.dashboard.shared.branches import branch_of
 from meshkit_chaos.dashboard.shared.wording import day
 from meshkit_chaos.history.besides import besides
+from meshkit_chaos.history.clusters import deciding_result, series_of
 from meshkit_chaos.history.model import PastScenario
 from meshkit_chaos.judge.verdict import VerdictName
 
@@ -62,17 +63,18 @@ def since_last_pass(result: Result, line: Sequence[Result]) -> tuple[Result, Res
 def blame(results: Sequence[PastScenario], *, branch: str, compare: str = "") -> Suspicion | None:
     """What explains the failures on a branch. ``results``: of one scenario, newest first. None if nothing does."""
     own = [one for one in results if one.counts and branch_of(one.subject) == branch]
-    if not own or own[0].verdict != "fail":
+    failed = deciding_result(own)
+    if failed is None or failed.verdict != "fail":
         return None
-    found = explaining_change(lasting_changes(runs_in_order(results), compare=compare).shifts, own[0])
+    found = explaining_change(lasting_changes(runs_in_order(results), compare=compare).shifts, failed)
     if found is not None:
         return Suspicion(suspicion=suspected_builds(found), change=found.sentence, compare=found.compare)
-    return _by_a_setting(own)
+    return _by_a_setting(failed, series_of(failed, own))
 
 
-def _by_a_setting(own: Sequence[PastScenario]) -> Suspicion | None:
+def _by_a_setting(failed: PastScenario, own: Sequence[PastScenario]) -> Suspicion | None:
     """A single failure shows no lasting change, but whether something else than the build changed is known."""
-    bad, good, _ = since_last_pass(own[0], own)
+    bad, good, _ = since_last_pass(failed, own)
     if good is None:
         return None
     changed = besides(good, bad, earlier=next(iter(own[own.index(good) + 1 :]), None))

@@ -18,6 +18,7 @@ from meshkit_chaos.dashboard.shared.nights import NightColumn
 from meshkit_chaos.dashboard.shared.paging import row_pages
 from meshkit_chaos.dashboard.shared.paths import plain
 from meshkit_chaos.dashboard.shared.wording import day, short_subject, time_text, took_words
+from meshkit_chaos.history.clusters import cluster_of
 from meshkit_chaos.history.model import Cell, PastScenario
 from meshkit_chaos.judge.verdict import VerdictName
 from meshkit_chaos.report.wording import URGENCY, WORD
@@ -64,7 +65,7 @@ class GridRow(Struct, frozen=True, kw_only=True):
 
 
 class GridColumn(Struct, frozen=True, kw_only=True):
-    """``branch``, ``environment``: empty if they are the same in all columns."""
+    """``branch``, ``environment`` (the cluster, else the class): empty if they are the same in all columns."""
 
     day: str
     subject: str
@@ -137,10 +138,11 @@ def grid(
     columns = [_column(night, simulated=index in simulated, here=here) for index, night in enumerate(nights)]
     branches = _told_apart([branch_words(night.subject) if not night.missing else "" for night in nights])
     places = _told_apart([_places(held) for held in classes])
+    clusters = _told_apart([cluster_of(night) for night in nights])
     return Grid(
         columns=tuple(
-            structs.replace(one, branch=branch if branch != one.subject else "", environment=place)
-            for one, branch, place in zip(columns, branches, places, strict=True)
+            structs.replace(one, branch=branch if branch != one.subject else "", environment=cluster or place)
+            for one, branch, place, cluster in zip(columns, branches, places, clusters, strict=True)
         ),
         rows=tuple(_row(name, names.get(name), nights, found[name], here=here, waived=waived) for _, name in shown),
         scenarios=len(order),

@@ -22,6 +22,7 @@ from meshkit_chaos.dashboard.shared import paths
 from meshkit_chaos.dashboard.shared.releases import Release
 from meshkit_chaos.dashboard.shared.wording import compare_link, day, short_build, took_words
 from meshkit_chaos.gate.evidence import SLACK
+from meshkit_chaos.history.clusters import cluster_of, series_of
 from meshkit_chaos.history.model import Cell, PastInvocation, PastScenario
 from meshkit_chaos.judge.verdict import VerdictName
 from meshkit_chaos.slo import Duration
@@ -144,7 +145,8 @@ class ReleaseStatus:
         self._held, self._cells = held, cells
         self._whole = [_line(release.invocations) for release in held]
         self._names = [line.names for line in self._whole]
-        self._subjects = {one.invocation: one.subject for release in held for one in release.invocations}
+        self._invocations = {one.invocation: one for release in held for one in release.invocations}
+        self._subjects = {name: one.subject for name, one in self._invocations.items()}
         self._branches = key == "branch"
         self._level = FALSE_ALARMS / max(1, len(cells) * len(held))
         self._now, self._fresh, self._here, self._compare, self._waivers = now, fresh, here, compare, waivers
@@ -154,7 +156,8 @@ class ReleaseStatus:
         every = self._cells.get(known.scenario, ())
         judged = self._judged(column, known.scenario, every)
         waiver = self._waiver(column, known.scenario, every, judged)
-        bad, good, nights = self._turn(every, judged)
+        series = self._series(every, judged.result)
+        bad, good, nights = self._turn(series, judged)
         return ScenarioStatus(
             scenario=known.scenario,
             title=known.title or known.scenario,
@@ -166,7 +169,7 @@ class ReleaseStatus:
             since=day(bad.at) if bad is not None else "",
             branch=self._branch(judged.result) if judged.result is not None else "",
             nights=nights,
-            lately=self._lately(every, judged, nights),
+            lately=self._lately(series, judged, nights),
             first_bad=self._sight(bad),
             last_good=self._sight(good),
             compare=self._link(bad, good),
@@ -200,7 +203,9 @@ class ReleaseStatus:
         failed = next((cell for cell in mine if cell.verdict == "fail" and self._same_build(cell, mine[0])), None)
         if failed is not None:
             before = self._passed_before(column, every, failed)
-            return StatusReason("regressed" if before else "fail", f"failed on {day(failed.at)}{took_words(failed)}", failed)
+            where = f" in {cluster}" if (cluster := cluster_of(self._invocations[failed.invocation])) else ""
+            sentence = f"failed{where} on {day(failed.at)}{took_words(failed)}"
+            return StatusReason("regressed" if before else "fail", sentence, failed)
         lost = self._lost(line, scenario, every)
         if lost is not None:
             return StatusReason("missing", f"announced on {day(lost.at)}, and left no result")
@@ -250,6 +255,13 @@ class ReleaseStatus:
     def _note(self, scenario: str, judged: StatusReason) -> str:
         commit = self._commit(judged.result) if judged.result is not None and judged.status in _WAIVABLE else ""
         return self._waivers.ended.get((commit, scenario), "") if commit else ""
+
+    def _series(self, every: Sequence[Cell], result: Cell | None) -> Sequence[Cell]:
+        """A failure in a cluster is explained by that cluster's results."""
+        if result is None or result.verdict != "fail" or not cluster_of(failed := self._invocations[result.invocation]):
+            return every
+        names = {one.invocation for one in series_of(failed, list(self._invocations.values()))}
+        return [cell for cell in every if cell.invocation in names]
 
     def _turn(self, every: Sequence[Cell], judged: StatusReason) -> tuple[Cell | None, Cell | None, int]:
         """The first bad result since the last pass, that pass, and the number of bad results since.

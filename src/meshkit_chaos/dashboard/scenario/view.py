@@ -30,6 +30,7 @@ from meshkit_chaos.gate.evidence import SLACK
 from meshkit_chaos.gate.log import LogEntry
 from meshkit_chaos.gate.overrides import Override
 from meshkit_chaos.gate.policy import Policy
+from meshkit_chaos.history.clusters import deciding_result, series_of, with_cluster
 from meshkit_chaos.history.model import PastScenario
 from meshkit_chaos.history.striking import moments_told, struck_over_nights
 from meshkit_chaos.judge.verdict import VerdictName
@@ -148,7 +149,7 @@ def scenario_page(results: Sequence[PastScenario], *, here: str, around: Scenari
     leads = rank(branch_of(shown.results[0].subject)) == TRUNK
     speaking = shown.results if leads else results
     newest = speaking[0]
-    counting = next((one for one in speaking if one.counts), None)
+    counting = deciding_result(speaking)
     rest = sorted(several, key=lambda one: (_passes(one), -one.results[0].at))
     others = tuple(_other(one, here=here) for one in rest)
     branch = shown.words if rest else ""
@@ -167,9 +168,11 @@ def scenario_page(results: Sequence[PastScenario], *, here: str, around: Scenari
         verdict=counting.verdict if counting is not None else "not-run",
         when=minute((counting or newest).at),
         stale=counting is not None and counting.verdict == "pass" and not _lately(counting, around),
-        sentence=counting.sentence if counting is not None else "no result counts: people set aside all that are shown",
+        sentence=with_cluster(counting, counting.sentence)
+        if counting
+        else "no result counts: people set aside all that are shown",
         simulated=(counting or newest).simulated,
-        aside="people set a newer result aside" if counting is not None and counting is not newest else "",
+        aside="people set a newer result aside" if counting is not None and not newest.counts else "",
         branch=branch,
         newest_branch=branch_words((counting or newest).subject) if rest else "",
         others=others[:BRANCHES_SHOWN],
@@ -201,8 +204,8 @@ def how_often(results: Sequence[PastScenario]) -> str:
 
 
 def _speaking(branch: Branch) -> PastScenario:
-    """The newest result that counts; if none does, the newest."""
-    return next((one for one in branch.results if one.counts), branch.results[0])
+    """The result that decides; if none counts, the newest."""
+    return deciding_result(branch.results) or branch.results[0]
 
 
 def _passes(branch: Branch) -> bool:
@@ -242,7 +245,7 @@ def _turn(results: Sequence[PastScenario], newest: PastScenario | None) -> str:
     if newest is None or newest.verdict != "fail":
         return ""
     own = [one for one in results if one.counts and branch_of(one.subject) == branch_of(newest.subject)]
-    bad, good, _ = since_last_pass(newest, own)
+    bad, good, _ = since_last_pass(newest, series_of(newest, own))
     return f"last good {_built(good) if good is not None else 'unknown'}, first bad {_built(bad)}"
 
 

@@ -1,0 +1,75 @@
+"""One cluster fails since the second night, and the others pass after it: gate, pages and bisect all say so."""
+
+from __future__ import annotations
+
+import re
+
+import pytest
+from gate_worlds import NOW, SECOND, decided, history, one_run, policy, result
+
+from meshkit_chaos.clock import ManualClock
+from meshkit_chaos.culprit.red_night import red_nights
+from meshkit_chaos.dashboard.shared import paths
+from meshkit_chaos.dashboard.site import Site
+from meshkit_chaos.dashboard.sources import DashboardSettings, Sources
+from meshkit_chaos.gate.mending import STRIKES
+from meshkit_chaos.history.memory import MemoryHistory
+from meshkit_chaos.history.model import PastScenario
+from meshkit_chaos.judge.verdict import VerdictName
+
+COMMITS = ("900d", "bad", "c0ffee")
+POLICY = "version: 1\nmatch: commit\nrequirements: [{id: all, scenarios: [leader-killed], clusters: [eu-0, eu-1]}]"
+
+
+def nights(signs: str, *, clusters: int = 3, strikes: int = 1, name: str = "eu-{cluster}") -> MemoryHistory:
+    """``signs``: the three nights of the first cluster, which strikes so often in each."""
+
+    def one(night: int, cluster: int) -> PastScenario:
+        verdict: VerdictName = "fail" if signs[night] == "x" and not cluster else "pass"
+        struck = {"prefix": f"N{night}C{cluster}x", "moment": SECOND, "spread": 10 * SECOND}
+        runs = tuple(one_run(verdict, number, **struck) for number in range(1 if cluster else strikes))
+        subject = {"commit": COMMITS[night], "branch": "main", "cluster": name.format(night=night, cluster=cluster)}
+        return result(verdict, hours=50 - 24 * night - cluster / 1000, runs=runs, subject=subject)
+
+    return history(*(one(night, cluster) for night in range(3) for cluster in range(clusters)))
+
+
+def text_of(path: str, reader: MemoryHistory) -> str:
+    site = Site(Sources(reader=reader, settings=DashboardSettings(project="mesh"), clock=ManualClock(wall_ns=NOW)))
+    return " ".join(re.sub(r"<[^>]*>", " ", site.page(path) or "").split())
+
+
+def test_strikes_elsewhere_do_not_show_that_it_was_mended() -> None:
+    """With a dozen clusters, one lucky night would do. The printed command names the cluster."""
+    decision = decided(nights(".x.", clusters=STRIKES + 1), policy(POLICY))
+    assert not decision.open
+    assert "1 strike passed since in eu-0" in decision.items[0].sentence
+    assert "--subject cluster=eu-0" in decision.items[0].remedy
+    assert decided(nights(".x.", strikes=STRIKES), policy(POLICY)).open
+
+
+@pytest.mark.parametrize(("clusters", "name"), [(3, "eu-{cluster}"), (100, "eu-{cluster}"), (1, "kind-{night}")])
+def test_gate_and_bisect_know_since_when(clusters: int, name: str) -> None:
+    """Also behind a hundred passes, and where each night has a new cluster."""
+    reader = nights(".xx", clusters=clusters, name=name)
+    (item,) = decided(reader, policy(POLICY)).items
+    assert [one and one.subject["commit"] for one in (item.last_good, item.first_bad)] == ["900d", "bad"]
+    assert item.sentence.startswith(f"cluster {name.format(night=2, cluster=0)}: ")
+    (red,) = red_nights(reader, scenarios=["leader-killed"], environment_class="lab-1", branch=None)
+    assert (red.good, red.bad, red.current, red.first) == ("900d", "bad", True, False)
+
+
+def test_a_misspelt_cluster_is_shown_beside_those_that_reported() -> None:
+    """Else nobody sees why the gate never opens."""
+    (item,) = decided(nights("..."), policy(POLICY.replace("eu-0", "EU-0"))).items
+    assert item.remedy.endswith("--subject cluster=EU-0, and import the results; not in the requirement: eu-0, eu-2")
+
+
+def test_the_pages_name_the_cluster_and_its_last_good_build() -> None:
+    """The scenario's page is not headed by whichever cluster ended last."""
+    reader = nights(".xx")
+    assert re.search(
+        r"Fail About.*cluster eu-0: .*ast good 900d .{12}, first bad bad", text_of(paths.scenario("leader-killed"), reader)
+    )
+    assert re.search(r"failed in eu-0 on .* 900d \S+ → bad ", text_of(paths.READINESS, reader))
+    assert "c0ffee eu-0" in text_of(paths.GRID, reader)
