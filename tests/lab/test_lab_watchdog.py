@@ -14,6 +14,7 @@ import pytest
 from lab_runs import Corner, LabRun, assert_undone, let_pass, wait_for
 
 from meshkit_chaos.clock import SystemClock
+from meshkit_chaos.environments.syscalls import pidfd_open
 from meshkit_chaos.faults import Resume
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.record import Record
@@ -202,7 +203,7 @@ class _DiesWhileRead:
 def test_a_runner_that_ends_in_the_instant_of_its_deadline_is_undone_too() -> None:
     """There is nobody left to kill then, which keeps the watchdog from nothing."""
     runner = subprocess.Popen(["/bin/sleep", "60"])
-    descriptor = os.pidfd_open(runner.pid)
+    descriptor = pidfd_open(runner.pid)
     reading, writing = os.pipe()
     try:
         signs = SignsOfLife(reading, runner.pid)
@@ -299,7 +300,7 @@ def test_a_runner_that_is_stopped_is_killed_although_nothing_is_due() -> None:
     """It showed signs of life, then it was stopped: once it has been silent for the limit, it is killed and to be undone."""
     runner = subprocess.Popen([sys.executable, "-I", "-S", "-c", LIVES], stdout=subprocess.PIPE)
     assert runner.stdout is not None
-    descriptor = os.pidfd_open(runner.pid)
+    descriptor = pidfd_open(runner.pid)
     try:
         select.select([runner.stdout], [], [], 30)
         os.kill(runner.pid, signal.SIGSTOP)

@@ -19,6 +19,7 @@ from meshkit_chaos.environments.kinds.process.resolving import lab_folder
 from meshkit_chaos.environments.registry import registered, state_root
 from meshkit_chaos.environments.secrets import Secrets
 from meshkit_chaos.environments.state import is_held, open_run, owned_state, quarantined
+from meshkit_chaos.environments.syscalls import pidfd_open
 from meshkit_chaos.errors import CannotRun, ChaosError
 from meshkit_chaos.faults import CATALOGUE, CONDITION_NAMES
 from meshkit_chaos.measure.carrying import carries
@@ -51,7 +52,7 @@ def _python() -> Iterator[Finding]:
 
 def _processes() -> Iterator[Finding]:
     """Levers on local processes need pidfds and readable ``/proc/*/environ``."""
-    has_pidfd = _works(lambda: os.close(os.pidfd_open(os.getpid())))
+    has_pidfd = _works(lambda: os.close(pidfd_open(os.getpid())))
     yield "pidfd", has_pidfd, "signals reach exactly the process meant" if has_pidfd else "needs Linux 5.3 or later"
     has_proc = _works(lambda: Path("/proc/self/environ").read_bytes())
     yield "/proc", has_proc, "members are found by their marker" if has_proc else "mount procfs: members cannot be found"

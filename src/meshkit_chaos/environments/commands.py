@@ -23,6 +23,7 @@ from typing import IO, Final
 from meshkit_chaos.clock import boot_id
 from meshkit_chaos.environments.processes import stat_of
 from meshkit_chaos.environments.reach import FROM_HERE, Reach
+from meshkit_chaos.environments.syscalls import memfd_create
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.slo import Duration
 
@@ -158,7 +159,7 @@ def _room_for_words() -> IO[bytes]:
     try:
         return _file_with_room()
     except OSError:
-        return os.fdopen(os.memfd_create("words"), "w+b")
+        return os.fdopen(memfd_create("words"), "w+b")
 
 
 def _file_with_room() -> IO[bytes]:

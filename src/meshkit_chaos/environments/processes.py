@@ -18,6 +18,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+from meshkit_chaos.environments.syscalls import pidfd_open, pidfd_send_signal
+
 MARKER_VARIABLE: Final = "MESHKIT_CHAOS_MARKER"
 MEMBER_VARIABLE: Final = "MESHKIT_CHAOS_MEMBER"
 DATA_PREFIX: Final = "meshkit-chaos-"
@@ -197,14 +199,14 @@ def _value(variables: list[bytes], name: str) -> str:
 def send(process: MarkedProcess, number: signal.Signals) -> bool:
     """Signal exactly this process; False if it is gone. A pid that was reused is never hit."""
     try:
-        descriptor = os.pidfd_open(process.pid)
+        descriptor = pidfd_open(process.pid)
     except ProcessLookupError:
         return False
     try:
         stat = stat_of(process.pid)  # read after the pidfd was opened: it now names the same process as the pidfd
         if stat is None or stat[1] != process.started:
             return False
-        signal.pidfd_send_signal(descriptor, number)
+        pidfd_send_signal(descriptor, number)
     except ProcessLookupError:
         return False
     finally:

@@ -6,7 +6,6 @@ Takes the member's processes. Works for whoever may look into them, in whichever
 from __future__ import annotations
 
 import contextlib
-import ctypes
 import errno
 import os
 import socket
@@ -15,9 +14,8 @@ from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.environments.processes import MarkedProcess, stat_of
+from meshkit_chaos.environments.syscalls import pidfd_getfd, pidfd_open
 
-_PIDFD_GETFD: Final = 438
-"""The same on every architecture; Python has no function for it."""
 _SOCKET: Final = "socket:"
 
 
@@ -65,16 +63,11 @@ def _is_socket(link: Path) -> bool:
 
 
 def _copied(pid: int, descriptor: int) -> int:
-    libc = ctypes.CDLL(None, use_errno=True)
-    process = os.pidfd_open(pid)
+    process = pidfd_open(pid)
     try:
-        copy = int(libc.syscall(_PIDFD_GETFD, process, descriptor, 0))
+        return pidfd_getfd(process, descriptor)
     finally:
         os.close(process)
-    if copy < 0:
-        number = ctypes.get_errno()
-        raise OSError(number, os.strerror(number))
-    return copy
 
 
 def _ended(connection: socket.socket) -> bool:
