@@ -25,7 +25,7 @@ def imported_by(*words: str) -> set[str]:
 
 def test_lint_loads_nothing_that_runs_or_stores() -> None:
     """No client, template, judge or database."""
-    assert not imported_by("lint") & {*_FOR_RUNS, "sqlalchemy"}
+    assert not imported_by("lint") & {*_FOR_RUNS, "sqlalchemy", "pydantic"}
 
 
 def test_the_gate_loads_no_grammar_of_scenarios() -> None:
@@ -35,4 +35,4 @@ def test_the_gate_loads_no_grammar_of_scenarios() -> None:
     assert command("run", "--subject=commit=9fceb02d", "--out", "night").code == 0
     assert command("history", "import", "night").code == 0
     loaded = imported_by("gate", "check", "--subject=commit=9fceb02d")
-    assert not loaded & {*_FOR_RUNS, "alembic", "meshkit_chaos.scenario.grammar"}
+    assert not loaded & {*_FOR_RUNS, "sqlalchemy", "pydantic", "meshkit_chaos.scenario.grammar"}

@@ -15,7 +15,7 @@ from meshkit_chaos.cli.gate_answer import LOG, POLICY_REF, SIGNERS, Gate
 from meshkit_chaos.cli.gate_reading import forms, read_policy
 from meshkit_chaos.cli.gate_writing import override_command, revoke_command
 from meshkit_chaos.cli.groups import CommandGroup
-from meshkit_chaos.cli.histories import HISTORY, open_history, placed
+from meshkit_chaos.cli.histories import HISTORY, open_history, placed, read_history
 from meshkit_chaos.cli.options import FORMAT, duration, json_text, pairs
 from meshkit_chaos.cli.reading import POLICY
 from meshkit_chaos.clock import SystemClock, iso
@@ -94,7 +94,7 @@ def check_command(
     gate = Gate(policy_ref=policy_ref, overrides=overrides, overrides_ref=overrides_ref, signers=allowed_signers, log=log)
     file = gate.file()
     subject = subject_of(stated, digests, rules)
-    with open_history(history, artifacts=artifacts) as opened:
+    with read_history(history, artifacts=artifacts) as opened:
         decision = gate.decide(opened, opened, rules, subject, SystemClock().wall_ns(), file)
     decision = _logged(decision, log)
     _print(decision, form)

@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from meshkit_chaos.gate.subject import Subject
     from meshkit_chaos.history.index import History
     from meshkit_chaos.history.model import HistoryReader
+    from meshkit_chaos.history.plain_reading import PlainHistory
 
 POLICY_REF = click.option(
     "--policy-ref", metavar="REF", help="Read the policy as it is at this ref of git, such as origin/main."
@@ -50,7 +51,13 @@ class Gate:
         return read_file(self.overrides, self.overrides_ref)
 
     def decide(
-        self, history: History, reader: HistoryReader, policy: Policy, subject: Subject, now: int, file: Overrides
+        self,
+        history: History | PlainHistory,
+        reader: HistoryReader,
+        policy: Policy,
+        subject: Subject,
+        now: int,
+        file: Overrides,
     ) -> Decision:
         """``reader``: of the same history. ``file``: as it was read; what git and the log tell of it is found out here.
 

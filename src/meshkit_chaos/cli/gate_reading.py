@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from meshkit_chaos.gate.standing import Committed, Forms
     from meshkit_chaos.history.index import History
     from meshkit_chaos.history.model import Recorded
+    from meshkit_chaos.history.plain_reading import PlainHistory
 
 _FIRST_POLICY: Final = '{version: 1, match: commit, requirements: [{id: all, scenarios: ["*"]}]}'
 
@@ -95,7 +96,7 @@ def counted(
     return with_renewals(file, *pasts, logged_states(log), protects=protects)
 
 
-def forms(history: History, policy: Policy | None, ref: str | None) -> Forms:
+def forms(history: History | PlainHistory, policy: Policy | None, ref: str | None) -> Forms:
     """Scenarios as they were run, and as they stand at the ref that the policy is read from."""
     from meshkit_chaos.gate.scenarios_at import ScenariosAt  # noqa: PLC0415  # starts git
     from meshkit_chaos.gate.standing import Forms, not_committed, not_looked_up  # noqa: PLC0415  # start-up time
@@ -110,7 +111,7 @@ def forms(history: History, policy: Policy | None, ref: str | None) -> Forms:
         return there.holds(Path(file), scenario, _ref_of(branch, ref or "", policy))
 
     return Forms(
-        recorded=lambda invocation: recorded(history.database, history.store, invocation),
+        recorded=lambda invocation: recorded(history, history.store, invocation),
         committed=committed if ref else not_committed,
         holds=holds if ref else not_looked_up,
     )

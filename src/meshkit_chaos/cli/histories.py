@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Mapping
+from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING, Final, TypeVar
 
 import click
@@ -15,6 +16,8 @@ from meshkit_chaos.clock import SystemClock
 if TYPE_CHECKING:
     from meshkit_chaos.campaign.results import Results
     from meshkit_chaos.history.index import History
+    from meshkit_chaos.history.outage import Retry
+    from meshkit_chaos.history.plain_reading import PlainHistory
 
 PLACE: Final = "chaos-history"
 HISTORY_VARIABLE: Final = "MESHKIT_CHAOS_HISTORY"
@@ -47,12 +50,23 @@ def open_history(location: str = PLACE, *, artifacts: str | None = None, make: b
 
     Raises HistoryProblem (exit 2) where there is none or it cannot be used, UsageError (exit 4) for what is no location.
     """
+    from meshkit_chaos.history.places import open_place  # noqa: PLC0415  # start-up time
+
+    return open_place(location, SystemClock(), artifacts=artifacts, make=make, retry=_retry())
+
+
+def read_history(location: str, *, artifacts: str | None) -> AbstractContextManager[History | PlainHistory]:
+    """The same for one short look that writes nothing: it starts sooner."""
+    from meshkit_chaos.history.places import read_place  # noqa: PLC0415  # start-up time
+
+    return read_place(location, SystemClock(), artifacts=artifacts, retry=_retry())
+
+
+def _retry() -> Retry:
     from meshkit_chaos.history.outage import WAIT_VARIABLE, Retry  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.history.places import open_place  # noqa: PLC0415  # SQLAlchemy is for those who need it
 
     wait = os.environ.get(WAIT_VARIABLE)
-    retry = Retry(wait_s=duration(wait, option=WAIT_VARIABLE).seconds if wait else 0, say=say)
-    return open_place(location, SystemClock(), artifacts=artifacts, make=make, retry=retry)
+    return Retry(wait_s=duration(wait, option=WAIT_VARIABLE).seconds if wait else 0, say=say)
 
 
 def derived_documents(results: Results) -> Mapping[str, bytes]:

@@ -1,6 +1,6 @@
 """What history came to know after its first release, in tables of their own: the schema that all versions share stays as it is.
 
-Takes a connection; gives which of these tables can be used, and makes those that are missing. Older versions do not know them
+Takes a connection; gives which of these tables can be written, and makes the missing ones. Older versions do not know them
 and leave them alone. So nothing hangs on a foreign key: what an older version writes anew keeps what is known of it here. Where
 a table or a row is missing, that is "not known" and never an error.
 """
@@ -12,55 +12,27 @@ from typing import Final
 import sqlalchemy as sa
 from sqlalchemy.engine import Connection
 
-from meshkit_chaos.history import sql
+from meshkit_chaos.history import layout, sql
 from meshkit_chaos.history import tables as t
 
-ADDED: Final = (t.former_names, t.strikes, t.pruned_failures)
+ADDED: Final = tuple(t.metadata.tables[name] for name in layout.OPTIONAL)
 UNRELEASED: Final = ("0005", "0006")
 """Schemas of builds that were never released: they had the same facts in columns more, which nobody needs to fill."""
-
-_NAMES: Final = tuple(table.name for table in ADDED)
-_HELD: Final = "meshkit_chaos_additions"
-
-
-def readable(connection: Connection, table: sa.Table) -> bool:
-    """Whether the table is there and this user may read it."""
-    return table.name in _usable(connection, ("SELECT",))
 
 
 def writable(connection: Connection, table: sa.Table) -> bool:
     """Whether the table is there and this user may read and write it."""
-    return table.name in _usable(connection, ("SELECT", "INSERT", "DELETE"))
-
-
-def _usable(connection: Connection, rights: tuple[str, ...]) -> frozenset[str]:
-    """Asked once for each connection, until every table is there."""
-    held: dict[tuple[str, ...], frozenset[str]] = connection.info.setdefault(_HELD, {})
-    if rights not in held:
-        found = _found(connection, rights)
-        if len(found) < len(_NAMES):
-            return found
-        held[rights] = held["SELECT",] = found  # who may write may read
-    return held[rights]
-
-
-def _found(connection: Connection, rights: tuple[str, ...]) -> frozenset[str]:
-    if connection.dialect.name == "sqlite":
-        query = "SELECT name FROM sqlite_master WHERE type = 'table'"
-        return frozenset(sql.execute(connection, query).scalars()) & frozenset(_NAMES)
-    allowed = " AND ".join(f"has_table_privilege(to_regclass(name), '{right}')" for right in rights)
-    query = f"SELECT name FROM unnest(CAST(:names AS text[])) AS name WHERE {allowed}"  # noqa: S608  # our own words
-    return frozenset(sql.execute(connection, query, names=list(_NAMES)).scalars())
+    return table.name in layout.usable(connection, ("SELECT", "INSERT", "DELETE"))
 
 
 def missing(connection: Connection) -> bool:
     """Whether there is a table to make, and this user may make it."""
     if connection.dialect.name == "sqlite":
-        return len(_found(connection, ())) < len(_NAMES)
+        return len(layout.in_sqlite(connection)) < len(layout.OPTIONAL)
     lacking = "SELECT 1 FROM unnest(CAST(:names AS text[])) AS name WHERE to_regclass(name) IS NULL"
     allowed = "has_schema_privilege(current_schema(), 'CREATE') AND NOT pg_is_in_recovery()"
     query = f"SELECT EXISTS ({lacking}) AND {allowed}"
-    return bool(sql.execute(connection, query, names=list(_NAMES)).scalar())
+    return bool(sql.execute(connection, query, names=list(layout.OPTIONAL)).scalar())
 
 
 def make(connection: Connection) -> None:
@@ -92,7 +64,7 @@ def bring_back(connection: Connection, found: str) -> None:
     _take_over(connection, t.former_names, was)
     if found == "0006":
         _take_over(connection, t.pruned_failures, sa.text("SELECT invocation, failures FROM pruned WHERE failures <> ''"))
-    connection.execute(sa.text("UPDATE alembic_version SET version_num = :head"), {"head": t.HEAD})
+    connection.execute(sa.text("UPDATE alembic_version SET version_num = :head"), {"head": layout.HEAD})
 
 
 def _take_over(connection: Connection, table: sa.Table, query: sa.TextClause) -> None:

@@ -13,12 +13,11 @@ from collections.abc import Iterator, Sequence
 from typing import Any, Final, get_args
 
 from msgspec import structs
-from sqlalchemy.engine import Connection
 
-from meshkit_chaos.history import additions, sql
-from meshkit_chaos.history import tables as t
+from meshkit_chaos.history import layout, sql
 from meshkit_chaos.history.model import Ask, PastRun, PastScenario
 from meshkit_chaos.history.rows import Row, run_of, scenario_of
+from meshkit_chaos.history.sql import AnyConnection
 from meshkit_chaos.judge.verdict import VerdictName
 
 _FEW: Final = 1000
@@ -41,7 +40,7 @@ _SCENARIOS: Final = """
 """Every scenario there ever was, by jumping along the index from one to the next."""
 
 
-def asked(connection: Connection, ask: Ask) -> list[Row]:
+def asked(connection: AnyConnection, ask: Ask) -> list[Row]:
     """The rows of the results that are asked for, newest first."""
     few = _few_invocations(connection, ask.subject)
     if few == []:
@@ -49,7 +48,7 @@ def asked(connection: Connection, ask: Ask) -> list[Row]:
     if ask.newest is None and not ask.scenarios:
         where, values = _conditions(ask, few)
         return _results(connection, f"{where} {_NEWEST_FIRST}, position", **values)
-    names = list(dict.fromkeys(ask.scenarios) or sql.execute(connection, _SCENARIOS).scalars())
+    names = list(dict.fromkeys(ask.scenarios) or sql.column(connection, _SCENARIOS))
     if ask.newest == 1 and len(ask.verdicts) < 2 and not (ask.subject or ask.environment_class):
         found = [row for some in batches(names) for row in _newest_of_each(connection, some, ask)]
     else:
@@ -57,16 +56,16 @@ def asked(connection: Connection, ask: Ask) -> list[Row]:
     return sorted(found, key=_age, reverse=True)
 
 
-def of_invocation(connection: Connection, invocation: str) -> list[Row]:
+def of_invocation(connection: AnyConnection, invocation: str) -> list[Row]:
     """The rows of its results, in the order in which they were announced."""
     return _results(connection, "invocation = :invocation ORDER BY position", invocation=invocation)
 
 
-def whole(connection: Connection, rows: Sequence[Row]) -> list[PastScenario]:
+def whole(connection: AnyConnection, rows: Sequence[Row]) -> list[PastScenario]:
     """Results with their runs, each with its objectives."""
     runs: list[Row] = []
     for ids in batches([row["result"] for row in rows]):
-        columns = f"*, {_STRUCK}" if additions.readable(connection, t.strikes) else "*"
+        columns = f"*, {_STRUCK}" if layout.readable(connection, "strikes") else "*"
         runs += sql.rows(connection, f"SELECT {columns} FROM runs WHERE result IN :ids ORDER BY result, number, run", ids=ids)
     objectives: dict[str, list[Row]] = defaultdict(list)
     for ids in batches([run["run"] for run in runs]):
@@ -84,17 +83,17 @@ def batches(values: list[Any]) -> Iterator[list[Any]]:
         yield values[start : start + _AT_ONCE]
 
 
-def _newest_of_each(connection: Connection, names: Sequence[str], ask: Ask) -> list[Row]:
+def _newest_of_each(connection: AnyConnection, names: Sequence[str], ask: Ask) -> list[Row]:
     """One seek in an index for each scenario, all in one question: a thousand questions would take a second."""
     where, values = _conditions(ask, None)
     named = {f"name{number}": name for number, name in enumerate(names)}
     wanted = ", ".join(f"(:{key})" for key in named)
     newest = f"SELECT result FROM results WHERE scenario = wanted.column1 AND {where} {_NEWEST_FIRST} LIMIT 1"
-    ids = sql.execute(connection, f"SELECT ({newest}) FROM (VALUES {wanted}) AS wanted", **values, **named).scalars()
+    ids = sql.column(connection, f"SELECT ({newest}) FROM (VALUES {wanted}) AS wanted", **values, **named)
     return _results(connection, "result IN :ids", ids=[one for one in ids if one is not None])
 
 
-def _of_scenario(connection: Connection, name: str, ask: Ask, few: list[str] | None) -> list[Row]:
+def _of_scenario(connection: AnyConnection, name: str, ask: Ask, few: list[str] | None) -> list[Row]:
     """One walk along an index for each verdict, so that what never happened is known at once and not searched for."""
     narrow: tuple[VerdictName, ...] = ask.verdicts or (get_args(VerdictName) if ask.environment_class else ())
     limit = "" if ask.newest is None else "LIMIT :newest"
@@ -109,9 +108,9 @@ def _age(row: Row) -> tuple[int, str, int]:
     return row["at"], row["invocation"], -row["position"]
 
 
-def _results(connection: Connection, where: str, /, **values: Any) -> list[Row]:
+def _results(connection: AnyConnection, where: str, /, **values: Any) -> list[Row]:
     """With the subject of the invocation and, where that can be known, the name that the scenario had before."""
-    besides = f"{_SUBJECT}, {_WAS}" if additions.readable(connection, t.former_names) else _SUBJECT
+    besides = f"{_SUBJECT}, {_WAS}" if layout.readable(connection, "former_names") else _SUBJECT
     return sql.rows(connection, f"SELECT *, {besides} FROM results WHERE {where}", **values)
 
 
@@ -134,11 +133,11 @@ def _conditions(ask: Ask, few: list[str] | None) -> tuple[str, dict[str, Any]]:
     return " AND ".join(conditions) or "TRUE", values
 
 
-def _few_invocations(connection: Connection, subject: dict[str, str]) -> list[str] | None:
+def _few_invocations(connection: AnyConnection, subject: dict[str, str]) -> list[str] | None:
     """The invocations that have one pair of the subject, if there is a pair that only few have."""
     query = "SELECT invocation FROM subjects WHERE key = :key AND value = :value LIMIT :few"
     for key, value in subject.items():
-        found = list(sql.execute(connection, query, key=key, value=value, few=_FEW).scalars().all())
+        found = sql.column(connection, query, key=key, value=value, few=_FEW)
         if len(found) < _FEW:
             return found
     return None

@@ -14,15 +14,17 @@ import msgspec
 import sqlalchemy as sa
 from sqlalchemy.engine import Connection
 
-from meshkit_chaos.history import additions
+from meshkit_chaos.history import layout
 from meshkit_chaos.history.cells import slowness
+from meshkit_chaos.history.database import Database
 from meshkit_chaos.history.model import Built, Cell, OverviewReader, PastInvocation
-from meshkit_chaos.history.reading import SIMULATED_RUN, IndexReader
+from meshkit_chaos.history.reading import SIMULATED_BINARIES, IndexReader
 from meshkit_chaos.history.rows import invocation_of
 from meshkit_chaos.history.striking import CHOSEN
 from meshkit_chaos.history.tables import invocations, objectives, results, runs, strikes
 from meshkit_chaos.journal.binaries import BinaryFacts
 
+_SIMULATED: Final = runs.c.binaries.like(SIMULATED_BINARIES)
 _AT_ONCE: Final = 500
 _EXECUTABLES: Final = msgspec.json.Decoder(tuple[BinaryFacts, ...])
 _SUBJECT: Final = msgspec.json.Decoder(dict[str, str])
@@ -30,6 +32,8 @@ _SUBJECT: Final = msgspec.json.Decoder(dict[str, str])
 
 class Overview(IndexReader, OverviewReader):
     """Reads a database."""
+
+    _database: Database
 
     def newest(self, count: int, *, before: int | None = None) -> tuple[PastInvocation, ...]:
         query = sa.select(invocations).order_by(invocations.c.at.desc(), invocations.c.invocation.desc()).limit(count)
@@ -98,7 +102,7 @@ _SHOWN: Final = (
 
 def _cells(connection: Connection, names: Sequence[str]) -> Iterator[Cell]:
     held = results.c.invocation.in_(names)
-    told = sa.select(runs.c.result, SIMULATED_RUN, runs.c.faults != "[]").join(results, results.c.result == runs.c.result)
+    told = sa.select(runs.c.result, _SIMULATED, runs.c.faults != "[]").join(results, results.c.result == runs.c.result)
     ran = connection.execute(told.where(held)).all()
     counted = Counter(result for result, *_ in ran)
     simulated = {result for result, was, _ in ran if was}
@@ -156,7 +160,7 @@ def _watched(connection: Connection, without_fault: AbstractSet[int]) -> frozens
 
 def _windows(connection: Connection, names: Sequence[str], counted: Mapping[int, int]) -> dict[int, int]:
     """The widest window in which a run of each result struck, where that is known; as ``striking.window_of``."""
-    if not additions.readable(connection, strikes):
+    if not layout.readable(connection, "strikes"):
         return {}
     told = sa.func.coalesce(strikes.c.spread, CHOSEN)
     widest = sa.select(runs.c.result, sa.func.max(told), sa.func.count()).join(strikes, strikes.c.run == runs.c.run)

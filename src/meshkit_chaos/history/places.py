@@ -12,17 +12,19 @@ import re
 import tempfile
 from collections.abc import Iterator, Mapping
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from meshkit_chaos.clock import Clock
 from meshkit_chaos.errors import HistoryProblem, UsageError
 from meshkit_chaos.history import branch, bucket
 from meshkit_chaos.history.branch import GitBranch
 from meshkit_chaos.history.bucket import BucketStore
-from meshkit_chaos.history.database import Database, open_postgres, open_sqlite
 from meshkit_chaos.history.file_store import FileStore, FolderStore, Store
-from meshkit_chaos.history.index import History
 from meshkit_chaos.history.outage import NO_RETRY, Retry
+from meshkit_chaos.history.plain_reading import PlainHistory, read_plainly
+
+if TYPE_CHECKING:
+    from meshkit_chaos.history.index import History
 
 INDEX: Final = "index.sqlite"
 ARTIFACTS: Final = "artifacts"
@@ -36,9 +38,30 @@ def open_place(
     location: str, clock: Clock, *, artifacts: str | None = None, make: bool = False, retry: Retry = NO_RETRY
 ) -> History:
     """Open a history; ``make``: begin one where there is none. Raises UsageError, HistoryProblem."""
+    from meshkit_chaos.history.database import open_postgres, open_sqlite  # noqa: PLC0415  # SQLAlchemy is for those who need it
+    from meshkit_chaos.history.index import History  # noqa: PLC0415  # as above
+
     if location.startswith(_POSTGRES):
         store: Store = _store(artifacts, retry) if artifacts else NoStore()
         return History(open_postgres(location.replace("postgres://", "postgresql://", 1), retry=retry), store, clock)
+    index, store = _in_files(location, artifacts, retry)
+    _prepare_folder(index, make=make)
+    return History(open_sqlite(index), store, clock)
+
+
+@contextlib.contextmanager
+def read_place(location: str, clock: Clock, *, artifacts: str | None, retry: Retry) -> Iterator[History | PlainHistory]:
+    """As ``open_place``, for one short look that writes nothing."""
+    if not location.startswith(_POSTGRES):
+        with read_plainly(*_in_files(location, artifacts, retry)) as plain:
+            if plain is not None:
+                yield plain
+                return
+    with open_place(location, clock, artifacts=artifacts, retry=retry) as history:
+        yield history
+
+
+def _in_files(location: str, artifacts: str | None, retry: Retry) -> tuple[Path, Store]:
     if location.startswith(_SQLITE):
         index = Path(location.removeprefix(_SQLITE))
     elif "://" in location or location.startswith(branch.SCHEME):
@@ -47,11 +70,10 @@ def open_place(
         )
     else:
         index = Path(location) / INDEX
-    store = _store(artifacts, retry) if artifacts else FolderStore(index.parent / ARTIFACTS)
-    return History(_sqlite(index, make=make), store, clock)
+    return index, _store(artifacts, retry) if artifacts else FolderStore(index.parent / ARTIFACTS)
 
 
-def _sqlite(index: Path, *, make: bool) -> Database:
+def _prepare_folder(index: Path, *, make: bool) -> None:
     if not make and not index.is_file():
         raise HistoryProblem(
             f"there is no history in {index.parent}",
@@ -61,7 +83,6 @@ def _sqlite(index: Path, *, make: bool) -> Database:
         index.parent.mkdir(parents=True, exist_ok=True)
     except OSError as error:
         raise HistoryProblem(f"{index.parent} cannot be made: {error.strerror}", hint="name another --history") from error
-    return open_sqlite(index)
 
 
 def _store(location: str, retry: Retry) -> Store:

@@ -7,46 +7,33 @@ import json
 from collections.abc import Collection, Iterator, Sequence
 from typing import Any, Final, Protocol
 
-import sqlalchemy as sa
-from sqlalchemy.engine import Connection
-
-from meshkit_chaos.history import additions, sql
+from meshkit_chaos.history import layout, sql
 from meshkit_chaos.history.asking import asked, batches, of_invocation, whole
 from meshkit_chaos.history.deliveries import DeliveryRecord, delivery_of
 from meshkit_chaos.history.model import Ask, HistoryReader, Outline, PastInvocation, PastScenario
 from meshkit_chaos.history.rows import invocation_of, scenario_of
-from meshkit_chaos.history.tables import (
-    artifacts,
-    invocations,
-    marks,
-    pruned,
-    pruned_failures,
-    results,
-    runs,
-)
+from meshkit_chaos.history.sql import AnyConnection
 from meshkit_chaos.journal.binaries import SIMULATED
 from meshkit_chaos.slo.codec import convert
 
-_NEWEST_FIRST: Final = (results.c.at.desc(), results.c.invocation.desc(), results.c.position)
-
-SIMULATED_RUN: Final = runs.c.binaries.like(f'%:"{SIMULATED}"%')
+SIMULATED_BINARIES: Final = f'%:"{SIMULATED}"%'
 """The index holds digests as JSON. So runs of any age are known for what they were."""
 
 
 class Readable(Protocol):
     """What can be asked: a database, or a transaction in it."""
 
-    def reading(self) -> contextlib.AbstractContextManager[Connection]: ...
+    def reading(self) -> contextlib.AbstractContextManager[AnyConnection]: ...
 
 
 class Underway:
     """A transaction that somebody holds, as something to read from: what it has written itself is there, too."""
 
-    def __init__(self, connection: Connection) -> None:
+    def __init__(self, connection: AnyConnection) -> None:
         self._connection = connection
 
     @contextlib.contextmanager
-    def reading(self) -> Iterator[Connection]:
+    def reading(self) -> Iterator[AnyConnection]:
         yield self._connection
 
 
@@ -66,30 +53,24 @@ class IndexReader(HistoryReader):
             return tuple(scenario_of(row, ()) for row in sorted(newest, key=lambda row: row["scenario"]))
 
     def invocations(self, *, since: int | None = None, before: int | None = None) -> tuple[PastInvocation, ...]:
-        query = sa.select(invocations).order_by(invocations.c.at.desc(), invocations.c.invocation.desc())
-        query = query if since is None else query.where(invocations.c.at >= since)
-        query = query if before is None else query.where(invocations.c.at < before)
+        limits = ["TRUE", *(text for text, at in (("at >= :since", since), ("at < :before", before)) if at is not None)]
+        query = f"SELECT * FROM invocations WHERE {' AND '.join(limits)} ORDER BY at DESC, invocation DESC"  # noqa: S608  # our words
         with self._database.reading() as connection:
-            return tuple(invocation_of(row) for row in _rows(connection, query))
+            return tuple(map(invocation_of, sql.rows(connection, query, since=since, before=before)))
 
     def pruned_failures(self) -> tuple[PastScenario, ...]:
-        query = sa.select(pruned_failures.c.failures).join(pruned, pruned.c.invocation == pruned_failures.c.invocation)
+        query = "SELECT pruned_failures.failures FROM pruned_failures JOIN pruned USING (invocation)"
         with self._database.reading() as connection:
-            kept = list(connection.execute(query).scalars()) if additions.readable(connection, pruned_failures) else []
+            kept = sql.column(connection, query) if layout.readable(connection, "pruned_failures") else []
             found = [one for told in kept for one in convert(json.loads(told), tuple[PastScenario, ...])]
         return tuple(sorted(found, key=lambda one: (one.at, one.invocation), reverse=True))
 
     def outlines(self) -> tuple[Outline, ...]:
         """Every result there is, newest first, and no more of it than a rule needs."""
-        columns = (
-            results.c.invocation,
-            results.c.scenario,
-            results.c.environment_class,
-            results.c.verdict,
-            results.c.invalidated,
-        )
+        query = """SELECT invocation, scenario, environment_class, verdict, invalidated FROM results
+            ORDER BY at DESC, invocation DESC, position"""
         with self._database.reading() as connection:
-            rows = connection.execute(sa.select(*columns).order_by(*_NEWEST_FIRST))
+            rows = sql.tuples(connection, query)
             return tuple(
                 Outline(invocation=name, scenario=scenario, environment_class=where, verdict=verdict, counts=not invalidated)
                 for name, scenario, where, verdict, invalidated in rows
@@ -107,33 +88,40 @@ class IndexReader(HistoryReader):
 
     def invocation_of_run(self, run: str) -> str | None:
         """The invocation that a run belongs to; None where it is not known."""
-        query = sa.select(results.c.invocation).join(runs, runs.c.result == results.c.result).where(runs.c.run == run)
+        query = "SELECT results.invocation FROM results JOIN runs USING (result) WHERE run = :run"
         with self._database.reading() as connection:
-            return connection.execute(query).scalar()
+            return next(iter(sql.column(connection, query, run=run)), None)
+
+    def bundle_of(self, invocation: str) -> str | None:
+        """The name of its bundle; None where it is not known."""
+        query = "SELECT bundle FROM invocations WHERE invocation = :name"
+        with self._database.reading() as connection:
+            return next(iter(sql.column(connection, query, name=invocation)), None)
 
     def bundles(self) -> dict[str, str]:
         """The name of the bundle of every invocation."""
         with self._database.reading() as connection:
-            return {row.invocation: row.bundle for row in sql.execute(connection, "SELECT invocation, bundle FROM invocations")}
+            return dict(sql.tuples(connection, "SELECT invocation, bundle FROM invocations"))
 
     def pruned(self) -> frozenset[str]:
         """Invocations that were thrown away, and are to stay so."""
         with self._database.reading() as connection:
-            return frozenset(sql.execute(connection, "SELECT invocation FROM pruned").scalars())
+            return frozenset(sql.column(connection, "SELECT invocation FROM pruned"))
 
     def simulated(self, names: Sequence[str]) -> frozenset[str]:
         """Those of these invocations in which members were simulated."""
-        query = sa.select(results.c.invocation).distinct().join(runs, runs.c.result == results.c.result).where(SIMULATED_RUN)
+        query = """SELECT DISTINCT results.invocation FROM results JOIN runs USING (result)
+            WHERE binaries LIKE :simulated AND results.invocation IN :names"""
         with self._database.reading() as connection:
-            found = (connection.execute(query.where(results.c.invocation.in_(some))).scalars() for some in batches(list(names)))
+            found = (sql.column(connection, query, simulated=SIMULATED_BINARIES, names=some) for some in batches(list(names)))
             return frozenset(name for some in found for name in some)
 
     def documents(self, invocation: str | None = None) -> tuple[dict[str, Any], ...]:
         """Rows of derived documents: invocation, name, digest, size."""
-        query = sa.select(artifacts).order_by(artifacts.c.invocation, artifacts.c.name)
-        query = query if invocation is None else query.where(artifacts.c.invocation == invocation)
         with self._database.reading() as connection:
-            return tuple(_rows(connection, query))
+            if invocation is None:
+                return tuple(sql.rows(connection, "SELECT * FROM artifacts ORDER BY invocation, name"))
+            return tuple(sql.rows(connection, "SELECT * FROM artifacts WHERE invocation = :of ORDER BY name", of=invocation))
 
     def deliveries(self) -> tuple[DeliveryRecord, ...]:
         """What became of everything that people are told, in the order of deciding."""
@@ -150,13 +138,14 @@ class IndexReader(HistoryReader):
     def marks(self, run: str) -> tuple[dict[str, Any], ...]:
         """Every mark that people put on a run, oldest first."""
         with self._database.reading() as connection:
-            return tuple(_rows(connection, sa.select(marks).where(marks.c.run == run).order_by(marks.c.at, marks.c.mark)))
+            found = sql.rows(connection, "SELECT * FROM marks WHERE run = :run ORDER BY at, mark", run=run)
+        return tuple(row | {"counts": bool(row["counts"])} for row in found)
 
 
 class RememberingReader(IndexReader):
     """For one decision inside a transaction. Its questions overlap, so the runs of each result are read only once."""
 
-    def __init__(self, connection: Connection) -> None:
+    def __init__(self, connection: AnyConnection) -> None:
         super().__init__(Underway(connection))
         self._connection = connection
         self._read: dict[int, PastScenario] = {}
@@ -168,11 +157,7 @@ class RememberingReader(IndexReader):
         return tuple(self._read[row["result"]] for row in rows)
 
 
-def whole_invocation(connection: Connection, name: str) -> tuple[PastInvocation, tuple[PastScenario, ...]] | None:
+def whole_invocation(connection: AnyConnection, name: str) -> tuple[PastInvocation, tuple[PastScenario, ...]] | None:
     """As ``IndexReader.invocation``, inside a transaction."""
     found = sql.rows(connection, "SELECT * FROM invocations WHERE invocation = :name", name=name)
     return (invocation_of(found[0]), tuple(whole(connection, of_invocation(connection, name)))) if found else None
-
-
-def _rows(connection: Connection, query: sa.Select[Any]) -> list[dict[str, Any]]:
-    return [dict(row) for row in connection.execute(query).mappings()]

@@ -7,12 +7,11 @@ from typing import Final
 
 from meshkit_chaos.campaign.log import InvocationStarted
 from meshkit_chaos.errors import HistoryProblem
-from meshkit_chaos.history import writing
 from meshkit_chaos.history.bundles import unpack
-from meshkit_chaos.history.database import Database
 from meshkit_chaos.history.evidence import LOG
 from meshkit_chaos.history.file_store import Store
 from meshkit_chaos.history.model import Recorded
+from meshkit_chaos.history.reading import IndexReader
 from meshkit_chaos.journal.events import RunStarted
 from meshkit_chaos.journal.store import read_lines
 from meshkit_chaos.slo.codec import decode
@@ -20,10 +19,9 @@ from meshkit_chaos.slo.codec import decode
 _JOURNAL: Final = re.compile(r"runs/[^/]+/[^/]+/journal\.jsonl")
 
 
-def recorded(database: Database, store: Store, invocation: str) -> Recorded | None:
+def recorded(index: IndexReader, store: Store, invocation: str) -> Recorded | None:
     """None where the evidence is not at hand, or was altered: then nothing tells what was demanded."""
-    with database.reading() as connection:
-        name = writing.bundle_of(connection, invocation)
+    name = index.bundle_of(invocation)
     if name is None:
         return None
     try:

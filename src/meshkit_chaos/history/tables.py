@@ -10,11 +10,9 @@ from typing import Final
 
 from sqlalchemy import BigInteger, Boolean, Column, ForeignKey, Index, Integer, MetaData, Table, Text, UniqueConstraint
 
-HEAD: Final = "0004"
-"""The newest migration: a database that says so needs none, and alembic is not imported. Every released
-version has this one, so that older and newer ones write the same index: what is new has tables of its own (``additions``).
-"""
+from meshkit_chaos.history import layout
 
+HEAD: Final = layout.HEAD
 metadata: Final = MetaData()
 
 invocations: Final = Table(

@@ -1,0 +1,42 @@
+"""An index in a file, read with the standard library alone: importing SQLAlchemy would be two fifths of ``gate check``."""
+
+from __future__ import annotations
+
+import contextlib
+import sqlite3
+from collections.abc import Iterator
+from pathlib import Path
+
+from meshkit_chaos.errors import HistoryProblem
+from meshkit_chaos.history import layout, sql
+from meshkit_chaos.history.file_store import Store
+from meshkit_chaos.history.reading import IndexReader, Underway
+
+
+class PlainHistory(IndexReader):
+    """A history as it was at one moment, for reading only."""
+
+    def __init__(self, connection: sqlite3.Connection, store: Store) -> None:
+        super().__init__(Underway(connection))
+        self.store = store
+
+
+@contextlib.contextmanager
+def read_plainly(index: Path, store: Store) -> Iterator[PlainHistory | None]:
+    """None where the file is missing, unreadable or of another schema: opening it for writing migrates it, or says why not."""
+    with contextlib.ExitStack() as held:
+        try:
+            connection = sqlite3.connect(f"{index.absolute().as_uri()}?mode=rw", uri=True, isolation_level=None)
+            held.callback(connection.close)
+            connection.executescript("PRAGMA query_only = ON; BEGIN")  # `mode=ro` would leave the files of the WAL behind
+            current = sql.column(connection, "SELECT version_num FROM alembic_version") == [layout.HEAD]
+        except sqlite3.Error:
+            current = False
+        if current:
+            try:
+                yield PlainHistory(connection, store)
+            except sqlite3.Error as error:
+                hint = "the index can be made again: move it away, then `meshkit-chaos history rebuild`"
+                raise HistoryProblem(f"the history in {index} cannot be used: {error}", hint=hint) from error
+            return
+    yield None
