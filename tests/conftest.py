@@ -3,15 +3,17 @@ satisfied is a failure."""
 
 from __future__ import annotations
 
+import fcntl
 import gc
 import os
 from collections.abc import Generator
 
 import pytest
 from hypothesis import settings
+from hypothesis.internal.conjecture import providers
 
 from meshkit_chaos.cli import collect_rarely
-from thoroughness import examples
+from thoroughness import examples, thorough
 
 NO_SKIPS = "MESHKIT_CHAOS_NO_SKIPS"
 OF_OTHERS = "somebody else's"  # a control group that others made is left alone: nothing that one could install helps
@@ -19,6 +21,21 @@ os.environ["MESHKIT_CHAOS_MACHINE"] = "ignored"  # tests of real meshes keep eac
 
 settings.register_profile("chaos", derandomize=True, deadline=None, max_examples=examples(100))
 settings.load_profile("chaos")
+
+
+if not thorough():
+    # Hypothesis would parse every module that is imported, to draw its constants too. It has no setting for that.
+    providers.is_local_module_file = lambda path: False
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_make_collect_report(collector: pytest.Collector) -> Generator[None, object, object]:
+    """Workers take turns at each file, so that one compiles it and its imports, and the others find the bytecode."""
+    if not isinstance(collector, pytest.Module):
+        return (yield)
+    with collector.path.open("rb") as file:
+        fcntl.flock(file, fcntl.LOCK_EX)
+        return (yield)
 
 
 @pytest.hookimpl(wrapper=True)
