@@ -385,7 +385,7 @@ class StuckMesh(SimulatedEnvironment):
 
 
 AFTER_THE_RUNS = [
-    ("cli.outcome.html_report", break_down),
+    ("report.html.html_report", break_down),
     ("cli.outcome.junit_xml", break_down),
     ("cli.outcome.verdict_json", break_down),
     ("cli.outcome.summary", break_down),
@@ -444,7 +444,7 @@ def test_records_of_a_dirty_environment_are_3_whatever_breaks(
 
 def test_one_document_that_breaks_takes_no_other_with_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The verdict is printed and the other documents are there; the command still ends with 5."""
-    monkeypatch.setattr("meshkit_chaos.cli.outcome.html_report", break_down)
+    monkeypatch.setattr("meshkit_chaos.report.html.html_report", break_down)
     ended = command("run", "--file", passing(tmp_path), "--out", tmp_path / "results", "--format", "json")
     assert ended.code == 5
     assert ended.data["verdict"] == "pass"
@@ -456,5 +456,5 @@ def test_one_document_that_breaks_takes_no_other_with_it(tmp_path: Path, monkeyp
 
 def test_the_demo_with_a_broken_report_is_no_success(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """That every scenario came out as expected makes up for no bug."""
-    monkeypatch.setattr("meshkit_chaos.cli.outcome.html_report", break_down)
+    monkeypatch.setattr("meshkit_chaos.report.html.html_report", break_down)
     assert command("demo", "--simulated", "--out", tmp_path / "results").code == 5

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 import click
-from msgspec import structs
+from msgspec import Struct, structs
 
 from meshkit_chaos.cli.gate_reading import forms, judged_file, read_file
 from meshkit_chaos.cli.reading import OVERRIDES
@@ -36,8 +35,7 @@ LOG = click.option(
 _OF_THE_TREE: Final = "the policy is that of the working tree: give --policy-ref, so that no commit brings its own"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Gate:
+class Gate(Struct, frozen=True, kw_only=True):
     """``overrides``: their file; None: the usual one, if it is there. Refs are of the repository around the files."""
 
     policy_ref: str | None = None

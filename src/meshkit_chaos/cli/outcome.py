@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import os
 import shutil
@@ -18,7 +19,6 @@ from meshkit_chaos.environments.logs import LOGS
 from meshkit_chaos.environments.secrets import HIDES_NOTHING, Redactor
 from meshkit_chaos.judge.exit_code import exit_code
 from meshkit_chaos.report.console import verdict_table
-from meshkit_chaos.report.html import html_report
 from meshkit_chaos.report.jsondoc import verdict_json
 from meshkit_chaos.report.junit import junit_xml
 from meshkit_chaos.report.markdown import summary
@@ -38,12 +38,25 @@ def makers(results: Results, *, recover: str) -> dict[str, Callable[[], bytes]]:
     def report() -> InvocationReport:
         return InvocationReport(invocation=results.verdict, runs=runs(), file=results.started.file, recover=recover)
 
+    def page() -> bytes:
+        from meshkit_chaos.report.html import html_report  # noqa: PLC0415  # see `prepare_documents`
+
+        return html_report(report()).encode()
+
     return {
         "verdict.json": lambda: verdict_json(results.verdict),
         "junit.xml": lambda: junit_xml(results.verdict, durations=durations(runs())),
         "summary.md": lambda: summary(results.verdict, file=results.started.file, recover=recover).encode(),
-        "report.html": lambda: html_report(report()).encode(),
+        "report.html": page,
     }
+
+
+def prepare_documents() -> None:
+    """Load and compile the report's template now, while a run waits for its watchdog anyway."""
+    with contextlib.suppress(Exception):  # it is told when the report is written, and must keep no run from beginning
+        from meshkit_chaos.report.html import template  # noqa: PLC0415  # start-up time
+
+        template()
 
 
 def write_documents(out: Path, results: Results, *, recover: str, redactor: Redactor = HIDES_NOTHING) -> list[tuple[str, str]]:

@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Final, NotRequired, Protocol, TypedDict, Unpack
 
 from meshkit_chaos.campaign.campaign import RunOf
+from meshkit_chaos.cli.outcome import prepare_documents
 from meshkit_chaos.cli.sources import annotator_for, connection_for
 from meshkit_chaos.clock import Clock, SystemClock
 from meshkit_chaos.environments.kinds.driver import EnvironmentRequest, driver_of, refuse_lacking
@@ -126,6 +127,7 @@ def order_for(plan: Plan, environment: Environment, clock: Clock, talk: Talk, ru
         readers=(*talk.readers, annotator.read) if annotator is not None else talk.readers,
         on_second_signal=talk.on_second_signal,
         watched=driver_of(plan.environment).watched,
+        meanwhile=prepare_documents,
         **rest,
     )
 

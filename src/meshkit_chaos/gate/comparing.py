@@ -9,8 +9,9 @@ earlier time counts with its upper end, a new one with its lower.
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
 from typing import Final
+
+from msgspec import Struct
 
 from meshkit_chaos.gate.decision import Comparison
 from meshkit_chaos.gate.exact_tests import (
@@ -32,8 +33,7 @@ WORST: Final = Span(2**62, None)
 """Stands for the time of a run that should have one and has none: no real time is longer."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class ObjectiveSample:
+class ObjectiveSample(Struct, frozen=True, kw_only=True):
     """The runs of one objective: how many, how many of them did not pass, and the times that count."""
 
     runs: int
@@ -41,8 +41,7 @@ class ObjectiveSample:
     times: tuple[Span, ...]
 
 
-@dataclass(frozen=True, slots=True)
-class BaselineRelease:
+class BaselineRelease(Struct, frozen=True):
     """The baseline runs of one earlier release, newest first."""
 
     name: str

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import subprocess
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
+
+from msgspec import Struct
 
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.history.git_command import what_to_do
@@ -13,8 +14,7 @@ from meshkit_chaos.history.git_command import what_to_do
 _SECONDS: Final = 30
 
 
-@dataclass(frozen=True, slots=True)
-class AtRef:
+class AtRef(Struct, frozen=True):
     """``data`` None: there is no such file at the ref."""
 
     commit: str

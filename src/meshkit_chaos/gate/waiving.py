@@ -7,7 +7,8 @@ a second approver, read from the commit under test), or for what it is about (no
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from meshkit_chaos.clock import iso
 from meshkit_chaos.gate.comparing import objective_of
@@ -21,8 +22,7 @@ from meshkit_chaos.history.model import PastObjective, PastRun, PastScenario
 _MEASURED_LATE = ("fail", "inconclusive")
 
 
-@dataclass(frozen=True, slots=True)
-class RefusedOverride:
+class RefusedOverride(Struct, frozen=True):
     """Why an override is not used, by code and in words."""
 
     code: Refusal

@@ -13,9 +13,10 @@ import re
 import signal
 import subprocess
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
 from pathlib import Path
 from typing import IO, Final
+
+from msgspec import Struct
 
 from meshkit_chaos.clock import Clock
 from meshkit_chaos.journal.binaries import BinaryFacts
@@ -33,8 +34,7 @@ _MOST_TOLD: Final = 5
 _TAIL: Final = 400
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Workplace:
+class Workplace(Struct, frozen=True, kw_only=True):
     """Where builds happen. ``base``: the folder that paths are relative to; ``seen``: this process's variables."""
 
     base: Path

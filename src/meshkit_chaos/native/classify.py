@@ -8,8 +8,9 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass
 from typing import Final
+
+from msgspec import Struct
 
 from meshkit_chaos.journal.binaries import BinaryClass, BinaryFacts
 from meshkit_chaos.native import elf, macho, marks, pe
@@ -34,8 +35,7 @@ _LOADER: Final = re.compile(r"/(?:.*/)?(?:ld[\w.-]*so[\d.]*|linker(?:64)?(?:_asa
 _RUST_COMMIT: Final = re.compile(rb"/rustc/([0-9a-f]{40})/")
 
 
-@dataclass(frozen=True, slots=True)
-class _Sorted:
+class _Sorted(Struct, frozen=True):
     """A class and what speaks for it; ``refusals`` are empty for native code only."""
 
     binary_class: BinaryClass

@@ -7,8 +7,9 @@ program has, so that reading takes a bounded time whatever they say.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass
 from typing import Final, Literal
+
+from msgspec import Struct
 
 from meshkit_chaos.native.image import Image
 from meshkit_chaos.native.source import Malformed, NoProgram, Source, name_in, numbers, printable, take
@@ -40,8 +41,7 @@ _EXEC, _DYN = 2, 3
 _GNU_BUILD_ID: Final = 3
 
 
-@dataclass(frozen=True, slots=True)
-class _Layout:
+class _Layout(Struct, frozen=True):
     """How wide the numbers of this file are."""
 
     order: str
@@ -51,8 +51,7 @@ class _Layout:
         return numbers(source, offset, self.order + (wide if self.wide else narrow), what=what)
 
 
-@dataclass(frozen=True, slots=True)
-class _Segment:
+class _Segment(Struct, frozen=True):
     kind: int
     flags: int
     offset: int
@@ -60,8 +59,7 @@ class _Segment:
     held: int
 
 
-@dataclass(frozen=True, slots=True)
-class _Section:
+class _Section(Struct, frozen=True):
     name: str
     kind: int
     offset: int

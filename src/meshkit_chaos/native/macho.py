@@ -5,8 +5,9 @@ Takes a source; gives an ``Image`` (of a universal file: the parts together). Re
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Final
+
+from msgspec import Struct
 
 from meshkit_chaos.native.image import Image
 from meshkit_chaos.native.source import Malformed, NoProgram, Source, name_in, numbers, printable, take
@@ -24,8 +25,7 @@ _EXECUTE: Final = 2
 _DYLIB_KINDS: Final = (6, 8)
 
 
-@dataclass(frozen=True, slots=True)
-class _Part:
+class _Part(Struct, frozen=True):
     """A window of a universal file."""
 
     whole: Source

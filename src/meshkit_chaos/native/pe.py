@@ -6,8 +6,9 @@ what reaches outside.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Final
+
+from msgspec import Struct
 
 from meshkit_chaos.native.image import Image
 from meshkit_chaos.native.source import Malformed, Source, name_in, numbers, printable, take
@@ -23,8 +24,7 @@ _IMPORTS, _CERTIFICATES, _ASSEMBLY = 1, 4, 14
 _FORMS: Final = {0x10B: 96, 0x20B: 112}
 
 
-@dataclass(frozen=True, slots=True)
-class _Section:
+class _Section(Struct, frozen=True):
     name: str
     address: int
     offset: int

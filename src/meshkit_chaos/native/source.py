@@ -9,8 +9,9 @@ from __future__ import annotations
 import hashlib
 import struct
 from collections.abc import Mapping
-from dataclasses import dataclass
 from typing import Final, Protocol
+
+from msgspec import Struct
 
 CHUNK: Final = 1 << 20
 LONGEST_NAME: Final = 255
@@ -36,8 +37,7 @@ class NoProgram(Malformed):
     """Whole, and neither a program nor a shared library: an object file, or the remains of a crash."""
 
 
-@dataclass(frozen=True, slots=True)
-class Memory:
+class Memory(Struct, frozen=True):
     """A source in memory: for tests, and for the first bytes of something."""
 
     data: bytes
@@ -79,8 +79,7 @@ def printable(data: bytes) -> str:
     return "".join(char if char.isprintable() else f"\\x{ord(char):02x}" for char in text)
 
 
-@dataclass(frozen=True, slots=True)
-class Swept:
+class Swept(Struct, frozen=True):
     """What one pass over all bytes found: their SHA-256, and the first offset of each mark that is there."""
 
     digest: str

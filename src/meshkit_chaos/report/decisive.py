@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from meshkit_chaos.judge.verdict import Finding, Measurement, Repetition, Verdict
 from meshkit_chaos.report.wording import URGENCY, advice_of, sentence_of, used
 
 
-@dataclass(frozen=True, slots=True)
-class Decisive:
+class Decisive(Struct, frozen=True):
     """The measurement that stands for a scenario: of the finding that matters most, and of how many it is one."""
 
     finding: Finding

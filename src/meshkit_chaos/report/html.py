@@ -35,7 +35,7 @@ def html_report(report: InvocationReport) -> str:
     invocation = report.invocation
     tested = [(one_line(key), one_line(value)) for key, value in invocation.subject.items()]
     classes = dict.fromkeys(run.environment_class for run in invocation.runs if run.environment_class)
-    text = _template().render(
+    text = template().render(
         invocation=invocation,
         sentence=one_line(invocation.sentence),
         identity=one_line(invocation.invocation),
@@ -80,7 +80,8 @@ def _environment() -> Environment:
     )
 
 
-def _template() -> Template:
+def template() -> Template:
+    """Compiled at the first call."""
     return _environment().get_template("report.html.j2")
 
 

@@ -10,9 +10,10 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
 from typing import Final
 from xml.etree import ElementTree as ET
+
+from msgspec import Struct
 
 from meshkit_chaos.journal.binaries import simulated
 from meshkit_chaos.judge.phrases import counted
@@ -29,8 +30,7 @@ _TYPE: Final[dict[VerdictName, str]] = {
 }
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class _Case:
+class _Case(Struct, frozen=True, kw_only=True):
     """One case; ``headline`` is the message of a failure or an error, ``details`` what stands below it."""
 
     name: str

@@ -6,10 +6,9 @@ Takes one event, gives its word, its text and its weight; unknown kinds are told
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
 from typing import Any, Final, Literal
 
-from msgspec import structs
+from msgspec import Struct, structs
 
 from meshkit_chaos.faults import (
     CATALOGUE,
@@ -32,8 +31,7 @@ from meshkit_chaos.scenario.model import FaultStep
 Weight = Literal["main", "detail", "noise", "alarm"]
 
 
-@dataclass(frozen=True, slots=True)
-class NarrativeLine:
+class NarrativeLine(Struct, frozen=True):
     """``main`` is worth a progress line, ``detail`` belongs in the full list, ``noise`` is counted, ``alarm`` is bad news."""
 
     word: str

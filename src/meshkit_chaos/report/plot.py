@@ -8,10 +8,10 @@ no points, one point, equal values, values that are not numbers, and very many p
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from typing import Final
 
 from markupsafe import Markup
+from msgspec import Struct
 
 from meshkit_chaos.judge.verdict import VerdictName
 from meshkit_chaos.report import svg
@@ -30,8 +30,7 @@ _NARROW: Final = 0.5  # percent: two flags nearer than this are one
 _WIDE: Final = 10_000  # the inner coordinates of the value line, stretched to the drawing's width
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class PlotMark:
+class PlotMark(Struct, frozen=True, kw_only=True):
     """A measured objective on a plot.
 
     It counts from an act that began and was acknowledged at ``acted``; the indicator was back within ``[lo, hi]`` (``hi`` None:

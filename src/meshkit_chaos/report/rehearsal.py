@@ -7,9 +7,10 @@ cases hold no measured number, so that a CI can follow a case over time.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass
 from typing import Any
 from xml.etree import ElementTree as ET
+
+from msgspec import Struct
 
 from meshkit_chaos.campaign.rehearsal import Rehearsed, Untested, reason
 from meshkit_chaos.campaign.sweeping import Sweep
@@ -21,8 +22,7 @@ from meshkit_chaos.slo.codec import builtins
 _SUITE_OF_UNTESTED = "objectives that no test makes fail"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Rehearsal:
+class Rehearsal(Struct, frozen=True, kw_only=True):
     """All tests of one test document. ``strict``: an objective that no test makes fail is a failure."""
 
     path: str

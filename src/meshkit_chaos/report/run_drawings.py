@@ -5,10 +5,10 @@ Takes a ``RunReport``; gives the prepared drawings that the HTML report places.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Final
 
 from markupsafe import Markup
+from msgspec import Struct
 
 from meshkit_chaos.journal.record import Record, fault_windows, phase_spans
 from meshkit_chaos.judge.observation import acts_of
@@ -26,8 +26,7 @@ from meshkit_chaos.report.zoom_ranges import Part, parts
 _SPECK: Final = 0.05  # of the width: a recovery shorter than this is drawn again, larger
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class PlotView:
+class PlotView(Struct, frozen=True, kw_only=True):
     name: str
     query: str
     band: str
@@ -36,8 +35,7 @@ class PlotView:
     close_ups: tuple[tuple[str, Markup], ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class CourseView:
+class CourseView(Struct, frozen=True, kw_only=True):
     """The drawings of one run, on one time axis, in seconds from ``zero``. ``parts``: where one may look closer."""
 
     start: str

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
 from itertools import groupby
+
+from msgspec import Struct
 
 from meshkit_chaos.report.axis import TimeAxis
 from meshkit_chaos.report.model import PointLike
@@ -15,8 +16,7 @@ COLUMNS = 1_200
 """No drawing is wider than about so many pixels; what falls into one column cannot be told apart."""
 
 
-@dataclass(frozen=True, slots=True)
-class Stretch:
+class Stretch(Struct, frozen=True):
     """A time in which an indicator was in one state throughout."""
 
     state: Goodness

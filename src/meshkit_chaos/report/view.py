@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Final
 
 from markupsafe import Markup
+from msgspec import Struct
 
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.binaries import simulated
@@ -40,8 +40,7 @@ MOST_EVENTS: Final = 2_000
 _OPEN_RUNS: Final = 3
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class ObjectiveRow:
+class ObjectiveRow(Struct, frozen=True, kw_only=True):
     name: str
     verdict: VerdictName
     bar: Markup | None
@@ -49,8 +48,7 @@ class ObjectiveRow:
     limit: str
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class ScenarioRow:
+class ScenarioRow(Struct, frozen=True, kw_only=True):
     scenario: str
     title: str
     verdict: VerdictName
@@ -64,8 +62,7 @@ class ScenarioRow:
     moments: Markup | None
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class FindingRow:
+class FindingRow(Struct, frozen=True, kw_only=True):
     name: str
     about: str
     verdict: VerdictName
@@ -76,8 +73,7 @@ class FindingRow:
     evidence: tuple[tuple[int, str], ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class EventRow:
+class EventRow(Struct, frozen=True, kw_only=True):
     seq: int
     anchor: str
     at: str
@@ -88,8 +84,7 @@ class EventRow:
     alarm: bool
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class RunView:
+class RunView(Struct, frozen=True, kw_only=True):
     """One run as the page shows it, every text ready to be placed. ``further``: findings that need no attention."""
 
     anchor: str

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from typing import Final
+
+from msgspec import Struct
 
 from meshkit_chaos.journal.record import FaultWindow
 from meshkit_chaos.report.axis import TimeAxis
@@ -15,8 +16,7 @@ _AIR: Final = 0.15
 _ROUND: Final = 5 * 10**9
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Part:
+class Part(Struct, frozen=True, kw_only=True):
     """``start`` and ``end``: seconds from the first injection, as text."""
 
     name: str

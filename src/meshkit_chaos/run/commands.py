@@ -2,56 +2,48 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from msgspec import Struct
 
 from meshkit_chaos.journal import events as ev
 
 
-@dataclass(frozen=True, slots=True)
-class Write:
+class Write(Struct, frozen=True):
     """Put an event that the machine decided into the journal."""
 
     event: ev.AnyEvent
 
 
-@dataclass(frozen=True, slots=True)
-class Deploy:
+class Deploy(Struct, frozen=True):
     pass
 
 
-@dataclass(frozen=True, slots=True)
-class CheckPrerequisites:
+class CheckPrerequisites(Struct, frozen=True):
     pass
 
 
-@dataclass(frozen=True, slots=True)
-class CheckSteadyState:
+class CheckSteadyState(Struct, frozen=True):
     """Look back over the baseline, which began at ``since``: now, or at ``until``, or before that once it was not steady."""
 
     since: int
     until: int = 0
 
 
-@dataclass(frozen=True, slots=True)
-class AwaitSteadyState:
+class AwaitSteadyState(Struct, frozen=True):
     """Wait until every indicator of the steady state is good again, for so many ns at most."""
 
     within: int
 
 
-@dataclass(frozen=True, slots=True)
-class TakeFingerprint:
+class TakeFingerprint(Struct, frozen=True):
     """The one before any fault."""
 
 
-@dataclass(frozen=True, slots=True)
-class SetTimer:
+class SetTimer(Struct, frozen=True):
     name: str
     at: int
 
 
-@dataclass(frozen=True, slots=True)
-class Inject:
+class Inject(Struct, frozen=True):
     """Resolve the target of the inject node and inject.
 
     ``held``: members that this fault may not hit. ``under``: those that some fault holds already. ``free``: how many more than
@@ -64,48 +56,40 @@ class Inject:
     under: frozenset[str] = frozenset()
 
 
-@dataclass(frozen=True, slots=True)
-class Adjust:
+class Adjust(Struct, frozen=True):
     """Change a held injection as the adjust node says."""
 
     node: str
 
 
-@dataclass(frozen=True, slots=True)
-class AwaitCondition:
+class AwaitCondition(Struct, frozen=True):
     node: str
 
 
-@dataclass(frozen=True, slots=True)
-class StopActing:
+class StopActing(Struct, frozen=True):
     """Cancel everything in flight but reverts, and say ``ActingStopped`` when it has ended."""
 
 
-@dataclass(frozen=True, slots=True)
-class Revert:
+class Revert(Struct, frozen=True):
     """Undo one injection, named by its inject node. ``at_once``: before anything is looked at or measured."""
 
     injection: str
     at_once: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class Verify:
+class Verify(Struct, frozen=True):
     """Compare fingerprints and wait for the indicators that the rollback must bring back."""
 
 
-@dataclass(frozen=True, slots=True)
-class LookLast:
+class LookLast(Struct, frozen=True):
     """Look at the members of a mesh that nothing was done to, once more: nothing is compared, and nothing is waited for."""
 
 
-@dataclass(frozen=True, slots=True)
-class Teardown:
+class Teardown(Struct, frozen=True):
     pass
 
 
-@dataclass(frozen=True, slots=True)
-class Finish:
+class Finish(Struct, frozen=True):
     outcome: ev.Outcome
 
 
@@ -129,60 +113,50 @@ Command = (
 )
 
 
-@dataclass(frozen=True, slots=True)
-class Begin:
+class Begin(Struct, frozen=True):
     """The first input of every run."""
 
 
-@dataclass(frozen=True, slots=True)
-class TimerFired:
+class TimerFired(Struct, frozen=True):
     name: str
 
 
-@dataclass(frozen=True, slots=True)
-class PrerequisitesSettled:
+class PrerequisitesSettled(Struct, frozen=True):
     held: bool
 
 
-@dataclass(frozen=True, slots=True)
-class SteadyStateSettled:
+class SteadyStateSettled(Struct, frozen=True):
     held: bool
 
 
-@dataclass(frozen=True, slots=True)
-class SteadyAgain:
+class SteadyAgain(Struct, frozen=True):
     """``held``: whether it was so in time."""
 
     held: bool
 
 
-@dataclass(frozen=True, slots=True)
-class InjectionSettled:
+class InjectionSettled(Struct, frozen=True):
     """All effects of an injection were looked at. ``reason`` says why it did not bite; empty when it did."""
 
     node: str
     reason: str
 
 
-@dataclass(frozen=True, slots=True)
-class ActingStopped:
+class ActingStopped(Struct, frozen=True):
     """Whatever could still write an intent has ended; all that it wrote was told before this."""
 
 
-@dataclass(frozen=True, slots=True)
-class LookedLast:
+class LookedLast(Struct, frozen=True):
     """The last look at an untouched mesh is over."""
 
 
-@dataclass(frozen=True, slots=True)
-class RecordLost:
+class RecordLost(Struct, frozen=True):
     """The journal cannot be written any more."""
 
     reason: str
 
 
-@dataclass(frozen=True, slots=True)
-class EngineFailed:
+class EngineFailed(Struct, frozen=True):
     """A command raised what it must not raise: our own error. Treated as an abort."""
 
     reason: str

@@ -35,7 +35,8 @@ class Order:
     ``run``: the run's ULID, also the marker of an environment that it deploys. ``environment_folder``: as in ``RunStarted``.
     ``redactor``: hides the environment's secrets from the record. ``leases``: descriptors that the watchdog must hold too.
     ``then``: what it does when it has undone the run alone.
-    ``watched``: False only where nothing outside this process is touched.
+    ``watched``: False only where nothing outside this process is touched. ``meanwhile``: work for the time in which the
+    watchdog starts.
     """
 
     run: str
@@ -55,6 +56,7 @@ class Order:
     leases: tuple[int, ...] = ()
     then: Then = NOTHING_MORE
     watched: bool = True
+    meanwhile: Callable[[], None] = field(default=lambda: None)
     flush_every_s: float = FLUSH_EVERY_S
     on_second_signal: Callable[[], None] = field(default=lambda: None)
 
@@ -81,7 +83,7 @@ async def run_once(order: Order, clock: Clock) -> ev.Outcome:
         )
         if order.watched:
             try:
-                watchdog = Watchdog.start(order.folder, keep=order.leases, then=order.then, meanwhile=gc.collect)
+                watchdog = Watchdog.start(order.folder, keep=order.leases, then=order.then, meanwhile=lambda: _get_ready(order))
             except CannotRun as error:  # nothing was touched yet: the record says why, and has its end
                 journal.append(ev.AbortDecided(reason=error.message))
                 journal.append(ev.RunFinished(outcome="aborted"), sync=True)
@@ -93,6 +95,11 @@ async def run_once(order: Order, clock: Clock) -> ev.Outcome:
         journal.close()
         if watchdog is not None:
             watchdog.finish()
+
+
+def _get_ready(order: Order) -> None:
+    order.meanwhile()
+    gc.collect()
 
 
 def _while_it_can(reader: Reader) -> Reader:

@@ -14,6 +14,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final, get_args
 
+from msgspec import Struct
+
 from meshkit_chaos import promql
 from meshkit_chaos.faults import CATALOGUE, nearest
 from meshkit_chaos.scenario.grammar_objectives import ObservedPhase
@@ -35,8 +37,7 @@ _TARGET_KEYS: Final = ("role", "not_role", "names", "count", "share", "dependenc
 _TARGET_EXPECTED: Final = "expected role=NAME, not_role=NAME, names=A,B, count=N, share=N% or dependency=NAME"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Demand:
+class Demand(Struct, frozen=True, kw_only=True):
     """One objective. ``query`` and ``band`` are None where ``indicator`` names one that the document has."""
 
     form: str

@@ -1,0 +1,75 @@
+"""A history in a file answers the same without SQLAlchemy, and whatever is unusual about it is left to the usual way."""
+
+from __future__ import annotations
+
+import sqlite3
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+from history_builder import RENAMED, evidence_of, opened, variant, written
+
+from meshkit_chaos.cli.histories import read_history
+from meshkit_chaos.errors import HistoryProblem
+from meshkit_chaos.history.layout import OPTIONAL
+from meshkit_chaos.history.model import Ask
+from meshkit_chaos.history.plain_reading import PlainHistory
+
+
+@pytest.fixture
+def place(tmp_path: Path) -> Path:
+    folder = tmp_path / "100% ü?mode=memory#1"
+    with opened(folder) as history:
+        history.add(written(variant(evidence_of(RENAMED), 0), tmp_path / "first"))
+    return folder
+
+
+def answers(reader) -> tuple[object, ...]:
+    names = list(reader.bundles())
+    return reader.results(Ask()), reader.known(), reader.invocations(since=1), reader.outlines(), reader.simulated(names)
+
+
+def altered(place: Path, script: str) -> None:
+    with closing(sqlite3.connect(place / "index.sqlite")) as connection:
+        connection.executescript(script)
+
+
+@pytest.mark.parametrize("missing", [(), OPTIONAL])
+def test_it_answers_the_same_and_leaves_no_file(place: Path, missing: tuple[str, ...]) -> None:
+    """Also for an index of the first release, and in a folder whose name means something in a URI."""
+    altered(place, "".join(f"DROP TABLE {table};" for table in missing))
+    files = sorted(place.iterdir())
+    with read_history(str(place), artifacts=None) as plain:
+        assert isinstance(plain, PlainHistory)
+        found = answers(plain)
+    assert sorted(place.iterdir()) == files
+    with opened(place) as history:
+        assert found == answers(history)
+    assert all(found)
+
+
+def test_a_writer_is_not_held_up_and_not_half_seen(place: Path, tmp_path: Path) -> None:
+    """One decision reads one moment; the next one sees what is still in the writer's log."""
+    with opened(place) as history:
+        with read_history(str(place), artifacts=None) as plain:
+            history.add(written(variant(evidence_of(), 1), tmp_path / "second"))
+            assert len(plain.invocations()) == 1
+        with read_history(str(place), artifacts=None) as plain:
+            assert len(plain.invocations()) == 2
+
+
+@pytest.mark.parametrize(
+    ("script", "told"), [("UPDATE alembic_version SET version_num = '9999'", "has schema 9999"), ("DROP TABLE runs", "runs")]
+)
+def test_an_index_that_cannot_be_read_is_told(place: Path, script: str, told: str) -> None:
+    """Whether that shows when it is opened or only when it is asked."""
+    altered(place, script)
+    with pytest.raises(HistoryProblem, match=told), read_history(str(place), artifacts=None) as plain:
+        answers(plain)
+
+
+def test_no_history_is_begun_by_looking(tmp_path: Path) -> None:
+    """An empty index would turn "there is no history" into "nothing was tested"."""
+    with pytest.raises(HistoryProblem, match="there is no history"), read_history(str(tmp_path), artifacts=None):
+        pass
+    assert not list(tmp_path.iterdir())
