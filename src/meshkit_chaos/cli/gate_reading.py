@@ -14,7 +14,6 @@ if TYPE_CHECKING:
     from meshkit_chaos.gate.log import LogEntry
     from meshkit_chaos.gate.overrides import Overrides
     from meshkit_chaos.gate.policy import Policy
-    from meshkit_chaos.gate.protected import AtRef
     from meshkit_chaos.gate.standing import Committed, Forms
     from meshkit_chaos.history.index import History
     from meshkit_chaos.history.model import Recorded
@@ -102,10 +101,10 @@ def forms(history: History | PlainHistory, policy: Policy | None, ref: str | Non
     from meshkit_chaos.gate.standing import Forms, not_committed, not_looked_up  # noqa: PLC0415  # start-up time
     from meshkit_chaos.history.recorded import recorded  # noqa: PLC0415  # start-up time
 
-    def committed(ran: Recorded, scenario: str, branch: str) -> Committed | None:
-        return _committed(ran, scenario, _ref_of(branch, ref or "", policy))
-
     there = ScenariosAt(ref or "")
+
+    def committed(ran: Recorded, scenario: str, branch: str) -> Committed | None:
+        return there.committed(ran, scenario, _ref_of(branch, ref or "", policy))
 
     def holds(file: str, scenario: str, branch: str) -> bool | None:
         return there.holds(Path(file), scenario, _ref_of(branch, ref or "", policy))
@@ -121,33 +120,6 @@ def _ref_of(branch: str, ref: str, policy: Policy | None) -> str:
     """Another protected branch stands beside the one that was named: ``origin/release/1.1`` beside ``origin/main``."""
     trunk = next((one for one in (policy.trunks if policy is not None else ()) if ref == one or ref.endswith(f"/{one}")), "")
     return ref.removesuffix(trunk) + branch if branch and trunk else ref
-
-
-def _committed(ran: Recorded, scenario: str, ref: str) -> Committed | None:
-    from meshkit_chaos.gate.protected import read_at  # noqa: PLC0415  # starts git
-    from meshkit_chaos.gate.standing import Committed  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.scenario.load import load_environment, load_scenarios  # noqa: PLC0415  # start-up time
-
-    def standing(file: Path) -> AtRef | None:
-        if file.is_absolute() or not file.parent.is_dir():
-            return None
-        try:
-            return read_at(ref, file, option="--policy-ref")
-        except UsageError:
-            return None
-
-    file = Path(ran.file)
-    found = standing(file)
-    if found is None:
-        return None
-    value = load_scenarios(found.data, path=str(file)).value if found.data is not None else None
-    stands = next((one for one in value.scenarios if one.id == scenario), None) if value is not None else None
-    if stands is None:
-        return None
-    place = ran.environments[scenario].path
-    held = standing(Path(place))
-    environment = load_environment(held.data, path=place).value if held is not None and held.data is not None else None
-    return Committed(where=f"at {ref}, {found.commit[:12]}", scenario=stands, environment=environment)
 
 
 def _is_there(file: Path) -> bool:
