@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.environments.processes import stat_of
+from meshkit_chaos.environments.syscalls import pidfd_open
 from meshkit_chaos.errors import CannotRun
 
 _READY_WITHIN_S: Final = 15.0
@@ -41,7 +42,7 @@ class Watchdog:
     def __init__(self, process: subprocess.Popen[bytes], log: Path) -> None:
         self._process = process
         self._log = log
-        self._descriptor = os.pidfd_open(process.pid)
+        self._descriptor = pidfd_open(process.pid)
         assert process.stdin is not None
         self._signs = process.stdin
         os.set_blocking(self._signs.fileno(), False)

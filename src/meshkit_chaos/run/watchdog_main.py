@@ -20,6 +20,7 @@ from typing import Final
 
 from meshkit_chaos.clock import Clock, SystemClock
 from meshkit_chaos.environments.processes import stat_of
+from meshkit_chaos.environments.syscalls import pidfd_open, pidfd_send_signal
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.record import Record, outstanding
 from meshkit_chaos.journal.store import JOURNAL, read_lines
@@ -60,7 +61,7 @@ def main() -> int:
 
 def _open_runner(pid: int, started: int) -> int | None:
     try:
-        descriptor = os.pidfd_open(pid)
+        descriptor = pidfd_open(pid)
     except ProcessLookupError:
         return None
     stat = stat_of(pid)
@@ -83,7 +84,7 @@ def _watch(tail: _Tail, runner: int | None, clock: Clock, signs: SignsOfLife) ->
         late = deadline is not None and now > deadline
         if late or silent:
             with contextlib.suppress(ProcessLookupError):  # it may end in this very instant, and must be undone all the more
-                signal.pidfd_send_signal(runner, signal.SIGKILL)
+                pidfd_send_signal(runner, signal.SIGKILL)
             select.select([runner], [], [], 2)
             why = "a deadline passed" if late else f"no sign of life for {signs.limit_ns // 10**9} s"
             return f"{why}: the runner hung and was killed"
