@@ -28,6 +28,8 @@ from typing import Final
 from urllib.error import URLError
 from urllib.request import urlopen
 
+from startup import libraries_of
+
 MEMBER: Final = """
 import subprocess, sys
 from http.server import BaseHTTPRequestHandler, HTTPServer
@@ -220,13 +222,17 @@ def times(ours: Ours, theirs: Theirs, often: int) -> None:
         "--version": ([ours.tool, "--version"], [theirs.tool, *theirs.flags, "--version"]),
         "--help": ([ours.tool, "--help"], [theirs.tool, *theirs.flags, "--help"]),
         "lint / validate": ([ours.tool, "lint"], [theirs.tool, *theirs.flags, "validate", "experiment.json"]),
+        "lint's libraries alone": (libraries_of("lint"), [theirs.tool, *theirs.flags, "validate", "experiment.json"]),
     }
     for title, (mine, other) in pairs.items():
         found = [[ended(command, ours.folder).seconds * 1000 for _ in range(often + 1)][1:] for command in (mine, other)]
         row(title, *found)
     runs = [[one().seconds * 1000 for _ in range(3)] for one in (lambda: ours.run()[0], lambda: theirs.run()[0])]
     row("run", *runs)
-    row("run, less what it waits", [ms - WAITS_OURS * 1000 for ms in runs[0]], [ms - WAITS_THEIRS * 1000 for ms in runs[1]])
+    beyond = [ms - WAITS_THEIRS * 1000 for ms in runs[1]]
+    row("run, less what it waits", [ms - WAITS_OURS * 1000 for ms in runs[0]], beyond)
+    for name in ("run", "watchdog"):
+        row(f"{name}'s libraries alone", [ended(libraries_of(name), ours.folder).seconds * 1000 for _ in range(often)], beyond)
 
 
 def row(title: str, mine: list[float], other: list[float]) -> None:

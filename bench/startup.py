@@ -20,10 +20,12 @@ from typing import Final
 
 AIM_MS: Final = 60
 TOO_SLOW_MS: Final = 100
-READING: Final = "import click, msgspec, pydantic, yaml; pydantic.create_model('One', key=(int, pydantic.Field()))"
+READING: Final = "import click, msgspec, pydantic_core, yaml, hashlib, json, pathlib"
 LIBRARIES: Final = {
     "lint": f"{READING}; import promql_parser; promql_parser.parse('up')",
-    "gate check": f"{READING}; import sqlalchemy; sqlalchemy.create_engine('sqlite://').connect()",
+    "gate check": f"{READING}; import cronsim, sqlite3, tarfile",
+    "run": f"{READING}; import promql_parser, asyncio, httpx2, jinja2; httpx2.AsyncClient()",
+    "watchdog": "import msgspec, asyncio, httpx2, httpcore2",
 }
 """What a command would cost if our own code cost nothing."""
 POLICY: Final = "version: 1\nmatch: commit\nsimulated: accepted\nrequirements: [{id: all, scenarios: ['*']}]\n"
