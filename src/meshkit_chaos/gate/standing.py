@@ -17,6 +17,7 @@ from meshkit_chaos.gate.demands import Eased, Easing, easings, environment_easin
 from meshkit_chaos.gate.evidence import EARLIER, Evidence
 from meshkit_chaos.gate.policy import Policy
 from meshkit_chaos.gate.subject import Subject
+from meshkit_chaos.history.clusters import cluster_of, with_cluster
 from meshkit_chaos.history.model import Ask, HistoryReader, PastRun, PastScenario, Recorded
 from meshkit_chaos.history.striking import window_of
 from meshkit_chaos.scenario.environment import EnvironmentDescription
@@ -71,8 +72,23 @@ def with_easings(evidence: Evidence, reader: HistoryReader, policy: Policy, subj
     }
     found = {name: told for name, newest in passed.items() if (told := comparing.eased(name, newest)) is not None}
     found = {name: left for name, told in found.items() if (left := comparing.left(told, evidence.tested[name])) is not None}
+    if forms.committed is not not_committed:
+        for results in _by_required_cluster(evidence):
+            if results[0].scenario not in found and (told := comparing.eased_in_cluster(results)) is not None:
+                found[results[0].scenario] = told
     unread = tuple(name for name, newest in passed.items() if recorded(newest.invocation) is None)
     return structs.replace(evidence, eased=found, unread=unread)
+
+
+def _by_required_cluster(evidence: Evidence) -> Iterator[tuple[PastScenario, ...]]:
+    """The results of each scenario in each cluster that must pass by itself, and did."""
+    for asked in evidence.asked:
+        for name in asked.scenarios:
+            groups: dict[str, list[PastScenario]] = {cluster: [] for cluster in asked.requirement.clusters}
+            for one in evidence.tested.get(name, ()):
+                if one.runs and cluster_of(one) in groups:
+                    groups[cluster_of(one)].append(one)
+            yield from (tuple(results) for results in groups.values() if results and results[0].verdict == "pass")
 
 
 def _kept(easing: Easing, runs: list[PastRun]) -> bool:
@@ -91,7 +107,7 @@ class _Comparing:
     subject: Subject
     forms: Forms
 
-    def eased(self, scenario: str, newest: PastScenario) -> Eased | None:
+    def eased(self, scenario: str, newest: PastScenario, *, by_git_alone: bool = False) -> Eased | None:
         ran = self.forms.recorded(newest.invocation)
         form = ran.scenarios.get(scenario) if ran is not None else None
         if ran is None or form is None:
@@ -100,8 +116,20 @@ class _Comparing:
         if stands is not None:
             where = _of_place(stands.environment, ran.environments.get(scenario))
             return _told(stands.where, (*easings(stands.scenario, form), *where))
+        if by_git_alone:
+            return None
         than = (self._compared(earlier, where, newest, ran) for earlier, where in self._elsewhere(scenario, newest))
         return next((one for one in than if one is not None), None)
+
+    def eased_in_cluster(self, results: tuple[PastScenario, ...]) -> Eased | None:
+        """A cluster may have documents of its own, so what others were asked says nothing about it."""
+        newest = results[0]
+        eased = self.eased(newest.scenario, newest, by_git_alone=True)
+        if eased is None or (left := self.left(eased, results)) is None:
+            return None
+        return _told(
+            left.than, tuple(structs.replace(one, sentence=with_cluster(newest, one.sentence)) for one in left.easings)
+        )
 
     def left(self, eased: Eased, results: tuple[PastScenario, ...]) -> Eased | None:
         """Without limits that became stricter since, and that the build kept all the same: its times are judged by those."""
