@@ -13,7 +13,15 @@ from meshkit_chaos.campaign.campaign import write_derived
 from meshkit_chaos.campaign.selection import select
 from meshkit_chaos.cli.app import say
 from meshkit_chaos.cli.bisect_search import Bisection
-from meshkit_chaos.cli.commit_runs import ENVIRONMENT_FILE, SOURCE, CommitOptions, CommitRunner, commit_runner, this_machine
+from meshkit_chaos.cli.commit_runs import (
+    ENVIRONMENT_FILE,
+    OUT,
+    SOURCE,
+    CommitOptions,
+    CommitRunner,
+    commit_runner,
+    this_machine,
+)
 from meshkit_chaos.cli.histories import HISTORY, PLACE, open_history
 from meshkit_chaos.cli.options import ALLOW, FILE, FORMAT, VARS, json_text, pairs, window
 from meshkit_chaos.cli.reading import load_both
@@ -77,13 +85,7 @@ class _Asked:
 @click.option("--branch", metavar="NAME", help="Whose results in history count.  [default: that of the newest failure]")
 @click.option("--new", is_flag=True, help="Search only if the newest result is a failure right after a pass; for pipelines.")
 @click.option("--share", metavar="REMOTE", help="Exchange runs with other machines: a folder, s3://… or git:URL#BRANCH.")
-@click.option(
-    "--out",
-    type=click.Path(path_type=Path, file_okay=False),
-    default=Path("chaos-bisect"),
-    show_default=True,
-    help="Where builds, runs and the result are kept.",
-)
+@OUT(default=Path("chaos-bisect"))
 @VARS
 @ALLOW
 @FORMAT

@@ -134,7 +134,8 @@ class Bisection:
             return ""
         commits = self.history.commits
         before, after = search.around(state.suspects.commits) if state.suspects.commits else ([GOOD], self.history.bad)
-        words = ["meshkit-chaos", "compare", commits[before[0]].short, commits[after].short, self.scenario.id]
+        older = self.history.older_parent(after) if state.outcome == "found" else ""
+        words = ["meshkit-chaos", "compare", older[:10] or commits[before[0]].short, commits[after].short, self.scenario.id]
         words += ["--seed", str(state.aim.seed), "--moment", str(Duration(state.aim.moment))]
         words += ["--documents-of", commits[-1].short] if documents_changed else []
         there = [one.results[search.objective].failed for one in search.decided if one.commit == commits[after].id]

@@ -9,6 +9,7 @@ import time
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -47,6 +48,13 @@ SOURCE = click.option(
 )
 ENVIRONMENT_FILE = click.option(
     "--env", "environment", type=click.Path(path_type=Path), help="Another environment file than the scenario file names."
+)
+OUT = partial(
+    click.option,
+    "--out",
+    type=click.Path(path_type=Path, file_okay=False),
+    show_default=True,
+    help="Where builds, runs and the result are kept.",
 )
 RECORDS: Final = "records"
 _LOOKS: Final = 300

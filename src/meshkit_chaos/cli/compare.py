@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import random
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -13,27 +14,35 @@ import click
 from meshkit_chaos.campaign.campaign import write_derived
 from meshkit_chaos.campaign.selection import select
 from meshkit_chaos.cli.app import say
-from meshkit_chaos.cli.commit_runs import ENVIRONMENT_FILE, SOURCE, CommitOptions, CommitRunner, commit_runner, trial_in_words
+from meshkit_chaos.cli.commit_runs import (
+    ENVIRONMENT_FILE,
+    OUT,
+    SOURCE,
+    CommitOptions,
+    CommitRunner,
+    commit_runner,
+    trial_in_words,
+)
 from meshkit_chaos.cli.options import ALLOW, FILE, FORMAT, SEED, TAGS, VARS, json_text, pairs, window
-from meshkit_chaos.cli.reading import read_document
+from meshkit_chaos.cli.reading import MODULES, read_document
 from meshkit_chaos.cli.run import chosen_seed
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.culprit.changed_modules import concerned, read_table
 from meshkit_chaos.culprit.commits import Commit
 from meshkit_chaos.culprit.comparing import MOST_PAIRS, TrialPair, differences, usual_pairs
 from meshkit_chaos.culprit.comparison_text import compare_markdown, compare_text, overall
+from meshkit_chaos.culprit.repository import SourceRepository
 from meshkit_chaos.culprit.results import CompareResult
 from meshkit_chaos.culprit.trials import StrikeAim
 from meshkit_chaos.errors import ChaosError, EnvironmentBusy, UsageError
 from meshkit_chaos.judge.phrases import counted, listed
 from meshkit_chaos.plan.spreading import drawn_moment
+from meshkit_chaos.report.escape import one_line
 from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.slo.codec import builtins, encode_pretty
 
-MODULES: Final = "chaos-modules.yaml"
 _EXIT_CODES: Final = {"pass": 0, "fail": 1, "inconclusive": 2}
-_DOCUMENTS_DIFFER: Final = "The scenario file or its environment changed, too. That is not compared: both builds get the same."
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -72,13 +81,7 @@ class _Turns:
 @click.option("--spread", metavar="DURATION", help="Strike within this window, where a scenario has no `spread`.")
 @click.option("--moment", metavar="DURATION", help="Strike so long after the baseline, with the same seed, in every run.")
 @click.option("--documents-of", metavar="COMMIT", help="Whose scenario file and environment both builds get.  [default: HEAD]")
-@click.option(
-    "--out",
-    type=click.Path(path_type=Path, file_okay=False),
-    default=Path("chaos-compare"),
-    show_default=True,
-    help="Where builds, runs and the result are kept.",
-)
+@OUT(default=Path("chaos-compare"))
 @VARS
 @ALLOW
 @FORMAT
@@ -128,8 +131,7 @@ def compare_command(
                 raise UsageError(f"the selection fits none of {listed(one.id for one in runner.scenarios.scenarios)}")
             if changed:
                 chosen = _concerned(runner, chosen, repository.changed_paths(turns.base, turns.head))
-            edited = repository.touching(turns.base, turns.head, runner.documents)
-            result = _compared(runner, chosen, turns, notes=(_DOCUMENTS_DIFFER,) if edited else ())
+            result = _compared(runner, chosen, turns, notes=tuple(_notes(repository, turns, runner.documents)))
             _write(out, result)
     except ChaosError as error:
         if out.is_dir() and not isinstance(error, EnvironmentBusy):  # a pull request must not keep the last push's comment
@@ -137,6 +139,17 @@ def compare_command(
         raise
     click.echo(json_text(builtins(result)) if form == "json" else f"\n{compare_text(result)}")
     return _EXIT_CODES[result.verdict]
+
+
+def _notes(repository: SourceRepository, turns: _Turns, documents: Sequence[Path]) -> Iterator[str]:
+    """Where the difference between the two builds is not the change that somebody has in mind."""
+    if repository.touching(turns.base, turns.head, documents):
+        yield "The scenario file or its environment changed, too. That is not compared, but for the commands that build."
+    with suppress(UsageError):  # a shallow clone does not know where they parted; a new branch has no commit yet
+        if (fork := repository.fork(turns.base, turns.head)) not in (turns.base.id, turns.head.id):
+            yield f"What the base gained since they parted counts, too. For the change alone, compare with {fork[:10]}."
+        if turns.head == repository.commit("HEAD") and (files := repository.uncommitted()):
+            yield f"Not committed, and so not compared: {listed(map(one_line, files))}."
 
 
 def _concerned(runner: CommitRunner, chosen: Sequence[Scenario], paths: Sequence[str]) -> tuple[Scenario, ...]:

@@ -13,6 +13,7 @@ from meshkit_chaos.cli.agent_commands import print_commands
 from meshkit_chaos.cli.app import USAGE, say
 from meshkit_chaos.cli.options import ENVIRONMENT, FILE, FORMAT, SEED, TAGS, json_text
 from meshkit_chaos.cli.reading import (
+    MODULES,
     OVERRIDES,
     POLICY,
     ROUTES,
@@ -24,7 +25,7 @@ from meshkit_chaos.cli.reading import (
     read_document,
 )
 from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.errors import CannotRun, Problem, UsageError
+from meshkit_chaos.errors import CannotRun, DocumentError, Problem, UsageError
 from meshkit_chaos.judge.phrases import counted
 from meshkit_chaos.scenario.load import load_environment, load_scenarios
 from meshkit_chaos.scenario.render import github_annotations, render_problems
@@ -148,6 +149,8 @@ def _exported(exposition: Path | None, live: str | None, target: str | None) -> 
 
 def _lint_one(file: Path, linting: _Linting, sources: dict[str, bytes]) -> tuple[Problem, ...]:
     data = sources[str(file)] = read_document(file)
+    if file.name == MODULES:
+        return _lint_modules(file, data)
     keys = _keys(file, data)
     if keys & {"requirements", "overrides"} or file.name in (POLICY, OVERRIDES):
         return _lint_gate(file, data)
@@ -170,6 +173,17 @@ def _keys(file: Path, data: bytes) -> frozenset[str]:
     """The keys of the document, however they are written: they tell what kind it is. None where it cannot be read at all."""
     root = compose(data, path=str(file)).root
     return frozenset(root.keys or ()) if root is not None else frozenset()
+
+
+def _lint_modules(file: Path, data: bytes) -> tuple[Problem, ...]:
+    from meshkit_chaos.culprit.changed_modules import read_table  # noqa: PLC0415  # only for this table
+
+    labels = labels_beside(file)
+    try:
+        read_table(data, path=str(file), modules=labels.modules if labels else None)
+    except DocumentError as error:
+        return error.problems
+    return ()
 
 
 def _lint_gate(file: Path, data: bytes) -> tuple[Problem, ...]:

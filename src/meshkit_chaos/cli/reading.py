@@ -17,6 +17,7 @@ TESTS: Final = "chaos-scenarios.test.yaml"
 POLICY: Final = "chaos-gate.yaml"
 OVERRIDES: Final = "chaos-overrides.yaml"
 ROUTES: Final = "chaos-notify.yaml"
+MODULES: Final = "chaos-modules.yaml"
 _MOST_BYTES: Final = 2 * 1024 * 1024 + 1  # one more than the loader admits, so that it can say "too large" with the place
 
 

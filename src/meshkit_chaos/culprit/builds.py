@@ -1,4 +1,4 @@
-"""Builds of commits: each made once, in a clean worktree, by the environment's own ``binaries``, and kept by digest.
+"""Builds of commits: each made once, in a clean worktree, by that commit's own ``binaries``, and kept by digest.
 
 Takes an environment; gives the same environment with the binaries of a commit. Binaries that do not come from the repository
 stay what they are. Refuses an environment of which no commit could change anything.
@@ -9,7 +9,7 @@ from __future__ import annotations
 import hashlib
 import os
 import shutil
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
 import msgspec
@@ -20,12 +20,13 @@ from meshkit_chaos.culprit.commits import Commit
 from meshkit_chaos.culprit.repository import SourceRepository
 from meshkit_chaos.culprit.worktrees import Worktrees
 from meshkit_chaos.environments.templates import render
-from meshkit_chaos.errors import CannotRun, UsageError
+from meshkit_chaos.errors import CannotRun, ChaosError, UsageError
 from meshkit_chaos.journal.durable import make_folders, sync_folder, write_durably
 from meshkit_chaos.native.build import Workplace, build
 from meshkit_chaos.native.verify import host_platform
 from meshkit_chaos.report.escape import one_line
 from meshkit_chaos.scenario.environment import BinaryDescription, EnvironmentDescription
+from meshkit_chaos.scenario.load import load_environment
 from meshkit_chaos.slo.codec import decode, encode
 
 
@@ -43,10 +44,15 @@ class CommitBuild(Struct, frozen=True, kw_only=True):
 
 
 class BuildRecipe(Struct, frozen=True, kw_only=True):
-    """``varied``: binaries of the repository, with paths from its root. ``fixed``: the others, with absolute paths."""
+    """``varied``: binaries of the repository, with paths from its root. ``fixed``: the others, with absolute paths.
+
+    ``document``: the environment's, from the root; empty if the repository does not have it. ``given``: from ``--var``.
+    """
 
     varied: tuple[BinaryDescription, ...]
     fixed: tuple[BinaryDescription, ...]
+    document: str
+    given: dict[str, str]
 
 
 def recipe_of(environment: EnvironmentDescription, repository: SourceRepository, *, folder: Path, at: Commit) -> BuildRecipe:
@@ -71,7 +77,27 @@ def recipe_of(environment: EnvironmentDescription, repository: SourceRepository,
             f"no binary of environment {environment.name} comes from {repository.root}, so every commit would run the same",
             hint="say under `binaries:` how the mesh is built; --source names its repository, if that is another one",
         )
-    return BuildRecipe(varied=tuple(varied), fixed=tuple(fixed))
+    document = repository.tracked(folder / Path(environment.path).name, at)
+    given = {name: environment.vars[name] for name in environment.given}
+    return BuildRecipe(varied=tuple(varied), fixed=tuple(fixed), document=str(document or ""), given=given)
+
+
+def _as_built_then(
+    recipe: BuildRecipe, repository: SourceRepository, commit: Commit, root: Path
+) -> Sequence[BinaryDescription]:
+    """With the commit's own build commands, from its worktree ``root``. Where it has none that can be read, the recipe's."""
+    file = root / recipe.document
+    then = load_environment(file.read_bytes(), path=str(file)).value if file.is_file() else None
+    if then is None:
+        return recipe.varied
+    then = structs.replace(then, vars={**then.vars, **recipe.given})
+    try:
+        varied = recipe_of(then, repository, folder=(repository.root / recipe.document).parent, at=commit).varied
+    except ChaosError:
+        return recipe.varied
+    own = {one.name: {"build": one.build, "path": one.path, "folder": one.folder} for one in varied if one.build}
+    # Where the recipe has no command, nobody was asked to allow one.
+    return [structs.replace(one, **own.get(one.name, {})) if one.build else one for one in recipe.varied]
 
 
 class CommitBuilds:
@@ -82,7 +108,7 @@ class CommitBuilds:
     ) -> None:
         self._recipe, self._worktrees, self._clock, self._say = recipe, worktrees, clock, say
         self._binaries = folder.absolute() / "sha256"
-        self._records = folder / hashlib.sha256(encode((recipe.varied, host_platform()))).hexdigest()[:12]
+        self._records = folder / hashlib.sha256(encode((recipe.varied, recipe.document, host_platform()))).hexdigest()[:12]
         self._known = {path.stem: made for path in self._records.glob("*.json") if (made := self._read(path))}
 
     @property
@@ -127,7 +153,9 @@ class CommitBuilds:
         marked, digests, seconds = self._worktrees.marked, {}, 0.0
         with self._worktrees.of(commit, purpose="build") as root:
             place = Workplace(base=root, logs=self._records / commit.id, seen={**os.environ, **marked}, clock=self._clock)
-            for binary in self._recipe.varied:
+            for binary in _as_built_then(self._recipe, self._worktrees.repository, commit, root):
+                if not (root / binary.folder).is_dir():
+                    return CommitBuild(problem=f"{binary.name}: this commit has no folder {binary.folder}", seconds=seconds)
                 built = build(structs.replace(binary, pass_on=(*binary.pass_on, *marked)), path=binary.path, place=place)
                 seconds += built.seconds
                 if not built.ok or built.facts is None:

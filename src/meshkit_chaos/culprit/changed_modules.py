@@ -17,8 +17,8 @@ ModuleTable = Mapping[str, Sequence[str]]
 _EXAMPLE = 'such as "src/election/": [leadership]'
 
 
-def read_table(data: bytes, *, path: str, modules: Collection[str]) -> ModuleTable:
-    """``modules``: those that scenarios name. Raises DocumentError with every problem."""
+def read_table(data: bytes, *, path: str, modules: Collection[str] | None) -> ModuleTable:
+    """``modules``: those that scenarios name, if that is known. Raises DocumentError with every problem."""
     composed = compose(data, path=path)
     problems = [problem for problem in composed.problems if problem.severity == "error"]
     if composed.root is not None:
@@ -31,7 +31,7 @@ def read_table(data: bytes, *, path: str, modules: Collection[str]) -> ModuleTab
     return dict(composed.root.data)
 
 
-def _mistakes(root: Node, modules: Collection[str]) -> Iterator[tuple[Node, str, str]]:
+def _mistakes(root: Node, modules: Collection[str] | None) -> Iterator[tuple[Node, str, str]]:
     if not isinstance(root.children, dict):
         yield root, "expected a mapping from paths to lists of modules", _EXAMPLE
         return
@@ -40,7 +40,7 @@ def _mistakes(root: Node, modules: Collection[str]) -> Iterator[tuple[Node, str,
             yield row, f"{pattern} has {row.data!r}; expected a list of modules", f"{_EXAMPLE}, or [] for none"
             continue
         for name in row.children:
-            if not isinstance(name.data, str) or name.data not in modules:
+            if modules is not None and (not isinstance(name.data, str) or name.data not in modules):
                 yield name, f"no scenario has the module {name.data!r}", f"they have: {', '.join(sorted(modules)) or 'none'}"
 
 

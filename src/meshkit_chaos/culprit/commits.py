@@ -45,7 +45,10 @@ def positions(commits: CommitSet) -> Iterator[int]:
 
 
 class CommitRange:
-    """``ancestors`` and ``descendants`` of a commit include itself. The good commit stands in for all that is older."""
+    """``ancestors`` and ``descendants`` of a commit include itself. The good commit stands in for all that is older.
+
+    ``behind``: commits of branches that began before the good commit, and have not merged it.
+    """
 
     def __init__(self, commits: Sequence[Commit]) -> None:
         self.commits = tuple(commits)
@@ -60,6 +63,11 @@ class CommitRange:
             self.ancestors[child] |= self.ancestors[parent]
         for parent, child in reversed(edges):
             self.descendants[parent] |= self.descendants[child]
+        with_good = {commits[GOOD].id}
+        for commit in commits[1:]:
+            if with_good.intersection(commit.parents):
+                with_good.add(commit.id)
+        self.behind = self.all & ~set_of(self.position[name] for name in with_good)
         self.reverted_by = {
             self.position[commit.reverts]: position
             for position, commit in enumerate(commits)
@@ -68,6 +76,10 @@ class CommitRange:
 
     def contains(self, commit: int, ancestor: int) -> bool:
         return bool(self.ancestors[commit] >> ancestor & 1)
+
+    def older_parent(self, commit: int) -> str:
+        """The id of its parent if that lies before the good commit, where nothing is run; else empty."""
+        return next((name for name in self.commits[commit].parents[:1] if name not in self.position), "")
 
     def merged_by(self, commit: int) -> int | None:
         """The merge that brought a commit into the bad commit's own line; None if it was made there."""

@@ -68,6 +68,8 @@ def _of_the_culprit(search: CulpritSearch, position: int) -> Iterator[str]:
         yield "It is a merge, and neither side fails like this alone: look at how they work together."
     if (merge := search.history.merged_by(position)) is not None:
         yield f"It was made on a branch, and came in with the merge {search.history.commits[merge]}."
+    if parent := search.history.older_parent(position):
+        yield f"Its parent is older than the good commit and was not run: --good {parent[:10]} tells if that failed already."
     if culprit.reverts:
         yield f"It is a revert: what {culprit.reverts[:10]} did was needed."
 

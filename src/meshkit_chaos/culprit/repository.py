@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import os
 import re
+import shutil
 import subprocess
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -23,6 +24,7 @@ MOST_COMMITS: Final = 5000
 _LONGEST_S: Final = 600
 _LONGEST_TEXT: Final = 200
 _REVERTS: Final = re.compile(r"^This reverts commit ([0-9a-f]{40,64})", re.MULTILINE)
+_SUBMODULE: Final = re.compile(r"160000 (\w+) 0\t(.+)")
 _OF_ANOTHER_COMMAND: Final = ("GIT_DIR", "GIT_WORK_TREE", "GIT_INDEX_FILE", "GIT_COMMON_DIR")
 _FETCH: Final = "a shallow clone lacks older commits: `git fetch --unshallow`; --source names another repository"
 
@@ -51,7 +53,7 @@ class SourceRepository:
     def between(self, good: Commit, bad: Commit) -> CommitRange:
         if good == bad:
             raise UsageError(f"the good and the bad build are both of {good.short}", hint="name an older commit with --good")
-        if (fork := self._fork(good, bad)) != good.id:
+        if (fork := self.fork(good, bad)) != good.id:
             hint = "swap --good and --bad" if fork == bad.id else f"try where they parted: --good {fork[:10]}"
             raise UsageError(f"the good commit {good.short} is no ancestor of the bad one, {bad.short}", hint=hint)
         commits = self._log("--topo-order", "--reverse", f"--max-count={MOST_COMMITS + 1}", f"{good.id}..{bad.id}")
@@ -65,7 +67,7 @@ class SourceRepository:
 
     def changed_paths(self, base: Commit, head: Commit) -> list[str]:
         """What ``head`` changed since the two parted. A file that was moved counts in both places."""
-        return self._ask("diff", "--name-only", "--no-renames", "-z", self._fork(base, head), head.id, "--").split("\0")[:-1]
+        return self._ask("diff", "--name-only", "--no-renames", "-z", self.fork(base, head), head.id, "--").split("\0")[:-1]
 
     def inside(self, path: Path) -> Path | None:
         """A path from the root; None if it lies elsewhere. A link inside the checkout is not followed out of it."""
@@ -84,14 +86,49 @@ class SourceRepository:
 
     def check_out(self, commit: Commit, folder: Path, *, variables: Mapping[str, str]) -> None:
         self._ask("worktree", "add", "--quiet", "--detach", str(folder), commit.id, variables=variables)
-        if (folder / ".gitmodules").is_file():
-            self._ask("-C", str(folder), "submodule", "--quiet", "update", "--init", "--recursive", variables=variables)
+        self._fill_submodules(folder, variables)
 
-    def _fork(self, one: Commit, other: Commit) -> str:
+    def uncommitted(self) -> list[str]:
+        """Tracked files that differ from the commit that is checked out."""
+        rows = self._ask("--no-optional-locks", "status", "--porcelain", "-z", "--no-renames", "--untracked-files=no")
+        return [row[3:] for row in rows.split("\0")[:-1]]
+
+    def fork(self, one: Commit, other: Commit) -> str:
+        """The id of the commit at which the two parted."""
         found = _git(self.root, ("merge-base", one.id, other.id))
         if found.returncode:
             raise UsageError(f"{one.short} and {other.short} have no common ancestor in {self.root}", hint=_FETCH)
         return found.stdout.decode().strip()
+
+    def _fill_submodules(self, folder: Path, variables: Mapping[str, str]) -> None:
+        """From those of the checkout, which needs neither network nor credentials; else from their servers."""
+        if not (folder / ".gitmodules").is_file():
+            return
+        for row in self._ask("-C", str(folder), "ls-files", "--stage", "-z").split("\0"):
+            if link := _SUBMODULE.fullmatch(row):
+                commit, path = link.groups()
+                local = SourceRepository(self.root / path)
+                if local._cloned(commit, folder / path, variables):
+                    local._fill_submodules(folder / path, variables)
+                else:
+                    update = ("submodule", "--quiet", "update", "--init", "--recursive", "--", path)
+                    self._ask("-C", str(folder), *update, variables=variables)
+
+    def _cloned(self, commit: str, folder: Path, variables: Mapping[str, str]) -> bool:
+        """Whether this checkout had the commit, which is then in ``folder``."""
+        if not (self.root / ".git").exists():
+            return False
+        # Large files and submodules of its own are looked for at the origin.
+        origin = os.fsdecode(_git(self.root, ("config", "remote.origin.url")).stdout).strip() or str(self.root)
+        steps = (
+            ("clone", "--quiet", "--shared", "--no-checkout", "--origin=origin", str(self.root), "."),
+            ("config", "remote.origin.url", origin),
+            ("checkout", "--quiet", "--detach", commit),
+        )
+        if any(_git(folder, step, variables).returncode for step in steps):
+            shutil.rmtree(folder, ignore_errors=True)
+            return False
+        return True
 
     def _log(self, *which: str, paths: Sequence[Path] = ()) -> list[Commit]:
         form = ("-z", "--no-show-signature", "--encoding=UTF-8", "--format=%H%n%P%n%aN%n%s%n%b")

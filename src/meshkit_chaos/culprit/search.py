@@ -105,6 +105,10 @@ class CulpritSearch:
         self._usable = history.all & ~self.unbuilt & ~self.undecidable
         for commit, revert in self.taken_back.items():
             self._usable &= ~history.descendants[commit] | history.descendants[revert]
+        # An old branch may fail for lack of a fix that the good commit has. It is run once its merge is known to be to blame.
+        if behind := self._usable & history.behind:
+            self._usable &= ~behind
+            self._usable |= behind & self._certain_suspects()
 
     def decides(self, trial: CommitTrial) -> bool:
         """Whether a run is evidence. Until it is known which objective fails, a pass has to be one of them all."""
@@ -141,6 +145,13 @@ class CulpritSearch:
         ancestors = self.history.ancestors
         before = [(ancestors[one] & self._usable).bit_length() - 1 for one in self.history.parents[next(positions(suspects))]]
         return before, next(positions(self.history.descendants[suspects.bit_length() - 1] & self._usable))
+
+    def _certain_suspects(self) -> CommitSet:
+        observed, suspects = self._observed(self._usable), self._suspects(self.history.all)
+        if not observed or not suspects:
+            return 0
+        leader = self._leader(who_broke_it(self.history, suspects, observed))
+        return leader.commits if leader.certainty >= self.settings.certainty else 0
 
     def _undecidable(self) -> Iterator[int]:
         """Commits that never had a verdict, though the runs right before theirs had: so it was not a busy machine."""

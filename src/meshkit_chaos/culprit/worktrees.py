@@ -61,6 +61,8 @@ def worktrees_for(out: Path, repository: SourceRepository) -> Iterator[Worktrees
     scratch = platformdirs.user_cache_path("meshkit-chaos") / "worktrees" / name
     records = repository.worktree_records()
     with _locked(out) as lock:
+        if not any(out.iterdir()):  # binaries will lie here, and `git add .` must not take them
+            (out / ".gitignore").write_text("*\n", encoding="utf-8")
         sweeper_main.sweep(scratch, records)
         # The sweeper holds the lock, too: nobody begins anew while it is still removing things.
         with subprocess.Popen(
