@@ -11,6 +11,7 @@ from made_up_repository import MadeUpRepository, silence
 
 from meshkit_chaos.cli.app import run
 from meshkit_chaos.cli.commit_runs import CommitOptions, commit_runner
+from meshkit_chaos.cli.histories import open_history
 from meshkit_chaos.culprit.explaining import remarks
 
 Said = pytest.CaptureFixture[str]
@@ -85,3 +86,11 @@ def test_lint_knows_the_table_of_modules(repository: MadeUpRepository, modules: 
     """So `lint *.yaml` works beside it, also where a path is called like a key of another document."""
     (repository.folder / "chaos-modules.yaml").write_text(f"src/: {modules}\nrequirements: []\n")
     assert run(["lint", "chaos-modules.yaml"]) == code
+
+
+def test_the_address_of_the_history_is_not_printed(repository: MadeUpRepository, capsys: Said) -> None:
+    """It may hold a password."""
+    place = str(repository.home / "hunter2")
+    with open_history(place, make=True):
+        assert run(["bisect", "--history", place]) == 0
+    assert "hunter2" not in capsys.readouterr().err

@@ -142,7 +142,7 @@ def bisect_command(
         raise UsageError("nothing says which commit was good", hint="name one with --good, or a history of runs with --history")
     night = _red_night(options, name, history=history, branch=branch, new=new) if has_history else None
     if night is None and (good is None or new):
-        say(f"nothing to search: {history} has no {'new ' if new else ''}failure in this environment that names its commit")
+        say(f"nothing to search: the history has no {'new ' if new else ''}failure in this environment that names its commit")
         if form == "json":
             click.echo("null")
         return 0
