@@ -19,9 +19,10 @@ from msgspec import structs
 from meshkit_chaos.campaign.results import read_results
 from meshkit_chaos.clock import SystemClock, ulid
 from meshkit_chaos.environments.kinds.compose.driver import DRIVER
-from meshkit_chaos.environments.kinds.compose.programs import find_compose, output_of
+from meshkit_chaos.environments.kinds.compose.programs import find_compose
 from meshkit_chaos.environments.kinds.driver import EnvironmentRequest
 from meshkit_chaos.environments.permission import NOTHING
+from meshkit_chaos.environments.tool_output import output_of
 from meshkit_chaos.scenario.load import load_environment
 
 ROOT = Path(__file__).resolve().parents[1]

@@ -59,6 +59,11 @@ class ChaosError(Exception):
         self.message = message
         self.hint = hint
 
+    @property
+    def with_hint(self) -> str:
+        """Both in one line, for a record that has no place for a hint."""
+        return f"{self.message}; {self.hint}" if self.hint else self.message
+
 
 class UsageError(ChaosError):
     exit_code = 4

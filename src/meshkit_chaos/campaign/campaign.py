@@ -227,7 +227,7 @@ def _announce(campaign: Campaign, scenario: Scenario, number: int, log: Invocati
 def _refuse(
     campaign: Campaign, scenario: Scenario, log: InvocationLog, run: RunOf, error: ChaosError, verdicts: list[Verdict]
 ) -> None:
-    campaign.listener.refused(scenario, str(error))
+    campaign.listener.refused(scenario, error.with_hint)
     verdicts.append(refused(scenario, run=run.run, reason=error.message, subject=campaign.subject))
     log.append(ScenarioRefused(scenario=scenario.id, reason=error.message))
 

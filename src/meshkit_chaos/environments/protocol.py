@@ -130,3 +130,14 @@ class MustBeClaimed(Protocol):
     async def claim(self, plan: Plan) -> None:
         """Hold it until ``close``. Raises EnvironmentBusy, and CannotRun with all that it lacks for the plan."""
         ...
+
+
+@runtime_checkable
+class BehindGateway(Protocol):
+    """An environment whose members are reached through a server, called ``gateway``: while that is away, they only seem so."""
+
+    gateway: str
+
+    async def ping_gateway(self) -> None:
+        """Raises EnvironmentProblem where it does not serve."""
+        ...

@@ -25,6 +25,7 @@ from meshkit_chaos.environments.commands import Ended, Ledger, end_left_commands
 from meshkit_chaos.environments.kinds.attached.resolving import resolve_attached
 from meshkit_chaos.environments.permission import NOTHING, Allowed
 from meshkit_chaos.environments.resolving import with_variables
+from meshkit_chaos.environments.role_holders import role_holders
 from meshkit_chaos.environments.secrets import Secrets, anchored
 from meshkit_chaos.environments.state import EnvironmentState, MemberSpec, save_state
 from meshkit_chaos.environments.templates import render
@@ -176,13 +177,10 @@ class AttachedEnvironment:
         )
 
     async def holders(self, role: str) -> frozenset[str]:
-        check = self._description.roles.get(role)
-        if check is None:
-            raise EnvironmentProblem(f"environment {self._description.name} knows no role {role!r}")
-        timeout = self._description.lever_timeout if isinstance(check, CommandCheck) else _ROLE_TIMEOUT
-        names = list(self._specs)
-        results = await asyncio.gather(*(self.check(name, check, timeout) for name in names))
-        return frozenset(name for name, result in zip(names, results, strict=True) if result.ok)
+        return await role_holders(role, self._description, ask=self.check, timeout_of=self._role_timeout)
+
+    def _role_timeout(self, check: Check) -> Duration:
+        return self._description.lever_timeout if isinstance(check, CommandCheck) else _ROLE_TIMEOUT
 
     async def check(self, member: str, check: Check, timeout: Duration) -> CheckResult:  # noqa: ASYNC109  # part of the check
         spec = self._spec(member)

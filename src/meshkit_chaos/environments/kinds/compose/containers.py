@@ -8,6 +8,7 @@ import json
 import re
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
+from datetime import datetime
 from typing import Any, Final
 
 from meshkit_chaos.environments.kinds.compose.engine import DockerEngine
@@ -29,6 +30,18 @@ class Container:
     """What ``docker inspect`` says of one."""
 
     facts: Mapping[str, Any]
+
+    @classmethod
+    def of_listing(cls, entry: Mapping[str, Any]) -> Container:
+        """As much as ``docker ps`` knows: whether it is up, and how it is reached."""
+        ports: dict[str, list[dict[str, str]]] = {}
+        for port in entry["Ports"] or ():
+            if port.get("PublicPort"):
+                binding = {"HostIp": port.get("IP", ""), "HostPort": str(port["PublicPort"])}
+                ports.setdefault(f"{port['PrivatePort']}/{port['Type']}", []).append(binding)
+        state = {"Running": entry["State"] in {"running", "paused"}, "Paused": entry["State"] == "paused", "Restarting": False}
+        network = {"Networks": (entry["NetworkSettings"] or {}).get("Networks"), "Ports": ports}
+        return cls({**entry, "State": state, "NetworkSettings": network})
 
     @property
     def id(self) -> str:
@@ -62,6 +75,19 @@ class Container:
     def identity(self) -> str:
         """Changes with every start."""
         return f"{self.id[:12]}@{self.facts['State']['StartedAt']}"
+
+    @property
+    def started(self) -> datetime:
+        return datetime.fromisoformat(self.facts["State"]["StartedAt"])
+
+    @property
+    def name(self) -> str:
+        return str(self.facts["Name"]).lstrip("/")
+
+    @property
+    def network_references(self) -> tuple[str, str]:
+        """The ``shared_network`` of those that use its namespace."""
+        return f"container:{self.id}", f"container:{self.name}"
 
     @property
     def networks(self) -> Mapping[str, Mapping[str, Any]]:
@@ -105,16 +131,24 @@ class ProjectContainers:
     """
 
     def __init__(self, engine: DockerEngine, project: str, members: Collection[str]) -> None:
-        self.engine, self.project = engine, project
-        self._members = members
+        self.engine, self.project, self.members = engine, project, members
         self._ids: dict[str, str] = {}
 
+    async def listed(self) -> dict[str, Container]:
+        """Members or not, running or not; but none of ``compose run``. Each is ``Container.of_listing``.
+
+        The Engine answers this at once, whereas ``inspect`` waits for a container that is slow to start its health check.
+        """
+        entries = await self.engine.labelled("containers", f"{PROJECT_LABEL}={self.project}")
+        entries = sorted(
+            (one for one in entries if one["Labels"].get(_ONE_OFF_LABEL) == "False"), key=lambda one: one["Created"]
+        )
+        services = {member_name(one["Labels"][_SERVICE_LABEL]) for one in entries}
+        return {self._name(one["Labels"], services): Container.of_listing(one) for one in entries}
+
     async def all(self) -> dict[str, Container]:
-        """Members or not, running or not; but none of ``compose run``."""
-        listed = await self.engine.labelled("containers", f"{PROJECT_LABEL}={self.project}")
-        labels = {one["Id"]: one["Labels"] for one in listed if one["Labels"].get(_ONE_OFF_LABEL) == "False"}
-        services = {member_name(own[_SERVICE_LABEL]) for own in labels.values()}
-        self._ids = ids = dict(sorted((self._name(own, services), container) for container, own in labels.items()))
+        """The same, with all that ``inspect`` says."""
+        self._ids = ids = {name: one.id for name, one in sorted((await self.listed()).items())}
         found = await asyncio.gather(*map(self.by_id, ids.values()))
         return {name: container for name, container in zip(ids, found, strict=True) if container is not None}
 
@@ -139,5 +173,5 @@ class ProjectContainers:
     def _name(self, labels: Mapping[str, str], services: Collection[str]) -> str:
         service, number = member_name(labels[_SERVICE_LABEL]), labels.get(_NUMBER_LABEL, "1")
         numbered = f"{service}-{member_name(number)}"
-        is_replica = number != "1" or (numbered in self._members and numbered not in services)
+        is_replica = number != "1" or (numbered in self.members and numbered not in services)
         return numbered if is_replica else service

@@ -11,7 +11,7 @@ from meshkit_chaos.environments.kinds.compose.containers import ProjectContainer
 from meshkit_chaos.environments.kinds.compose.engine import GONE
 from meshkit_chaos.environments.kinds.compose.notes import UndoNotes
 from meshkit_chaos.environments.kinds.compose.project import ComposeProject
-from meshkit_chaos.environments.kinds.compose.project_model import ServiceChanges
+from meshkit_chaos.environments.kinds.compose.project_model import ServiceChanges, external_names
 from meshkit_chaos.environments.kinds.compose.resolving import binaries_in
 from meshkit_chaos.environments.kinds.compose.routes import EngineLocation
 from meshkit_chaos.environments.kinds.compose.teardown import remove_project
@@ -75,7 +75,7 @@ class ProjectDeployment:
         await self._project.up(changes, only=joining)
         self._compose_finished = True
         mounted = frozenset[str]().union(*(one.anonymous_volumes for one in (await self._containers.all()).values()))
-        if anonymous := mounted - await self._project.external_volumes():
+        if anonymous := mounted.difference(external_names(await self._project.model(), "volumes").values()):
             self._volumes.write(f"of-{joining}" if joining else "first", anonymous)
 
     async def forget(self, member: str) -> None:

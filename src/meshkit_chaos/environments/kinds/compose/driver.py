@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Coroutine, Iterator, Mapping
 from contextlib import aclosing
 from pathlib import Path
-from typing import Final
+from typing import Final, TypeVar
 
 from meshkit_chaos.environments import permission
 from meshkit_chaos.environments.kinds.compose.containers import ProjectContainers
@@ -17,9 +17,10 @@ from meshkit_chaos.environments.kinds.compose.environment import ComposeEnvironm
 from meshkit_chaos.environments.kinds.compose.links import not_its_own
 from meshkit_chaos.environments.kinds.compose.logs import collect_from
 from meshkit_chaos.environments.kinds.compose.needs import fetch_helper, impossible_faults, link_faults, missing_in_kernel
+from meshkit_chaos.environments.kinds.compose.neighbours import refuse_taken_names, running_containers, shared_data
 from meshkit_chaos.environments.kinds.compose.programs import current_engine
 from meshkit_chaos.environments.kinds.compose.project import ComposeProject
-from meshkit_chaos.environments.kinds.compose.project_model import services_of
+from meshkit_chaos.environments.kinds.compose.project_model import Model, ServiceChanges, isolated, services_of
 from meshkit_chaos.environments.kinds.compose.resolving import project_name, project_of, resolved
 from meshkit_chaos.environments.kinds.compose.routes import locate
 from meshkit_chaos.environments.kinds.compose.teardown import remove_project
@@ -34,6 +35,16 @@ from meshkit_chaos.scenario.environment import EnvironmentDescription
 from meshkit_chaos.scenario.kinds.compose.kind import settings_of
 from meshkit_chaos.scenario.kinds.compose.settings import HELPER_IMAGE
 
+T = TypeVar("T")
+
+
+def _before_the_run(work: Coroutine[object, object, T]) -> T:
+    """Nothing is broken yet, so whatever goes wrong is a refusal."""
+    try:
+        return asyncio.run(work)
+    except EnvironmentProblem as error:
+        raise CannotRun(error.message, hint=error.hint) from error
+
 
 def _say(line: str) -> None:
     sys.stderr.write(f"{line} …\n")
@@ -46,10 +57,7 @@ class ComposeDriver(Driver):
         self._kernels: dict[tuple[str, str], Mapping[str, str]] = {}
 
     def planned(self, request: EnvironmentRequest) -> StandingEnvironment:
-        try:
-            return asyncio.run(self.prepared(request))
-        except EnvironmentProblem as error:
-            raise CannotRun(error.message, hint=error.hint) from error
+        return _before_the_run(self.prepared(request))
 
     async def prepared(self, request: EnvironmentRequest) -> ComposeEnvironment:
         """Read the compose files, refuse what cannot work, and get the images. Raises EnvironmentProblem."""
@@ -61,6 +69,7 @@ class ComposeDriver(Driver):
             project = ComposeProject(state)
             model = await project.model()
             services = services_of(model, [spec.name for spec in state.members])
+            await _mind_neighbours(engine, isolated(model, project_of(state), dict.fromkeys(services, ServiceChanges())))
             if plan is not None and link_faults(plan):
                 modes = {name: model["services"][service].get("network_mode", "bridge") for name, service in services.items()}
                 reasons = [not_its_own(name, mode) for name, mode in modes.items() if mode != "bridge"]
@@ -75,10 +84,7 @@ class ComposeDriver(Driver):
     def register(self, request: EnvironmentRequest) -> EnvironmentState:
         permission.refuse(use for use in permission.commands_of(request.description) if use.argv not in request.may_run)
         Secrets.of(request.description).refuse_missing()
-        try:
-            state = asyncio.run(_found_running(request))
-        except EnvironmentProblem as error:
-            raise CannotRun(error.message, hint=error.hint) from error
+        state = _before_the_run(_found_running(request))
         save_state(request.folder, state)
         return state
 
@@ -109,7 +115,7 @@ class ComposeDriver(Driver):
         try:
             return asyncio.run(tried())
         except EnvironmentProblem as error:
-            return ["; ".join(filter(None, (error.message, error.hint)))]
+            return [error.with_hint]
 
     async def _kernel(self, engine: DockerEngine, image: str) -> Mapping[str, str]:
         """What it lacks; tried once for all scenarios."""
@@ -121,6 +127,12 @@ class ComposeDriver(Driver):
     def runner_needs(self, description: EnvironmentDescription) -> Iterator[str]:
         if project := settings_of(description).project:
             yield f"the project {project} does not run on a hosted machine: set DOCKER_HOST, or name a runner with --runs-on"
+
+
+async def _mind_neighbours(engine: DockerEngine, model: Model) -> None:
+    neighbours = await running_containers(engine)
+    refuse_taken_names(model, neighbours)
+    sys.stderr.writelines(f"warning: {line}\n" for line in shared_data(model, neighbours))
 
 
 async def _found_running(request: EnvironmentRequest) -> EnvironmentState:

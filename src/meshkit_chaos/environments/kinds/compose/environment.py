@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Iterable
 from pathlib import Path
-from typing import Final
 
 import httpx2
 from msgspec import structs
@@ -24,7 +23,7 @@ from meshkit_chaos.environments.draining import drain
 from meshkit_chaos.environments.kinds.compose.containers import Container, ProjectContainers
 from meshkit_chaos.environments.kinds.compose.deployment import ProjectDeployment, refuse_changed_binary
 from meshkit_chaos.environments.kinds.compose.engine import DockerEngine
-from meshkit_chaos.environments.kinds.compose.lifecycle import ContainerLifecycle
+from meshkit_chaos.environments.kinds.compose.lifecycle import ContainerLifecycle, timeout_of
 from meshkit_chaos.environments.kinds.compose.limits import ContainerLimits
 from meshkit_chaos.environments.kinds.compose.links import ContainerLinks
 from meshkit_chaos.environments.kinds.compose.programs import variables_for
@@ -35,6 +34,7 @@ from meshkit_chaos.environments.kinds.compose.routes import ContainerRoutes
 from meshkit_chaos.environments.membership import Roster
 from meshkit_chaos.environments.permission import Allowed
 from meshkit_chaos.environments.processes import MARKER_VARIABLE
+from meshkit_chaos.environments.role_holders import role_holders
 from meshkit_chaos.environments.secrets import Secrets
 from meshkit_chaos.environments.state import EnvironmentState, MemberSpec, ports_of, save_state
 from meshkit_chaos.environments.templates import render
@@ -64,14 +64,13 @@ from meshkit_chaos.plan import Capabilities, capabilities_of
 from meshkit_chaos.scenario.kinds.compose.kind import settings_of
 from meshkit_chaos.slo import Check, CheckResult, CommandCheck, Duration
 
-_ROLE_TIMEOUT: Final = Duration(10**9)
-
 
 class ComposeEnvironment:
     """``folder`` is its state folder. ``project``: where the files were read already. ``shapes``: links will be shaped."""
 
     data_folder = ""
     same_boot = True
+    gateway = "the Docker Engine"
 
     def __init__(
         self,
@@ -91,7 +90,7 @@ class ComposeEnvironment:
         self._server = ""
 
         self.containers = containers = ProjectContainers(DockerEngine(engine_of(state)), project_of(state), self._specs)
-        self._routes = ContainerRoutes(containers, self._specs)
+        self._routes = ContainerRoutes(containers)
         self._client = member_client(description.tls, Path(description.path).parent, connect=self._routes.connect)
         self._deployment = ProjectDeployment(state, folder, containers, project or ComposeProject(state))
         self._lifecycle = ContainerLifecycle(containers, ask=self.check, redactor=self.secrets.redactor)
@@ -174,6 +173,7 @@ class ComposeEnvironment:
                 await self._lifecycle.start(spec.name)
             self._running_since[spec.name] = SystemClock().monotonic_ns()
             await self._links.renew()
+        await self._lifecycle.reattach_sidecars(spec.name)
         await self._until_ready(spec.name)
 
     def running_since(self, member: str) -> int | None:
@@ -246,12 +246,10 @@ class ComposeEnvironment:
         )
 
     async def holders(self, role: str) -> frozenset[str]:
-        check = self._description.roles.get(role)
-        if check is None:
-            raise EnvironmentProblem(f"environment {self._description.name} knows no role {role!r}")
-        names = [member.name for member in self._description.members]
-        results = await asyncio.gather(*(self.check(name, check, _ROLE_TIMEOUT) for name in names))
-        return frozenset(name for name, result in zip(names, results, strict=True) if result.ok)
+        return await role_holders(role, self._description, ask=self.check, timeout_of=timeout_of)
+
+    async def ping_gateway(self) -> None:
+        await self.containers.engine.call("GET", "/_ping")
 
     async def check(self, member: str, check: Check, timeout: Duration) -> CheckResult:  # noqa: ASYNC109  # part of the check
         """From this machine, which no link policy touches."""

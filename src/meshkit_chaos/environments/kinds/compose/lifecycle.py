@@ -12,13 +12,19 @@ from meshkit_chaos.environments.kinds.compose.engine import GONE_OR_BUSY
 from meshkit_chaos.environments.kinds.compose.logs import last_words
 from meshkit_chaos.environments.secrets import Redactor
 from meshkit_chaos.errors import EnvironmentProblem
-from meshkit_chaos.slo import Check, CheckResult, Duration
+from meshkit_chaos.slo import Check, CheckResult, CommandCheck, Duration
 
 _EVERY_S: Final = 0.05
 _ASK_TIMEOUT: Final = Duration(10**9)
+_COMMAND_TIMEOUT: Final = Duration(5 * 10**9)
 _CLEAN_UP_S: Final = 2.0
 """The Engine calls a container ended only when it has taken its network down, which is not the member's time."""
 _DIES_WITHIN_S: Final = 10.0
+
+
+def timeout_of(check: Check) -> Duration:
+    """For readiness and roles. A command is mostly ``docker exec``, which takes its time."""
+    return _COMMAND_TIMEOUT if isinstance(check, CommandCheck) else _ASK_TIMEOUT
 
 
 class ContainerLifecycle:
@@ -66,6 +72,15 @@ class ContainerLifecycle:
         if not (container := await self._containers.needed(member)).up:
             await self._engine.call("POST", f"{container.path}/start")
 
+    async def reattach_sidecars(self, member: str) -> None:
+        """Containers that share a member's network stay in its old namespace, cut off from all, until they start anew."""
+        owner = await self._containers.needed(member)
+        for listed in (await self._containers.listed()).values():
+            if listed.up and not listed.paused and listed.shared_network in owner.network_references:
+                sidecar = await self._containers.by_id(listed.id)
+                if sidecar is not None and sidecar.started < owner.started:
+                    await self._engine.call("POST", f"{sidecar.path}/restart", t=1)
+
     async def until_ready(self, name: str, check: Check | None, within: Duration, *, may_end: bool = False) -> None:
         """Until the check holds; without one, until it is healthy. ``may_end``: or has done its work and ended with 0."""
         container, last = await self._containers.needed(name), CheckResult(False, "it was never asked")
@@ -91,7 +106,7 @@ class ContainerLifecycle:
         if not container.up:
             return CheckResult(False, "it keeps being restarted")
         if check is not None:
-            return await self._ask(name, check, _ASK_TIMEOUT)
+            return await self._ask(name, check, timeout_of(check))
         return CheckResult(container.health == "healthy", f"its health check says {container.health}")
 
 

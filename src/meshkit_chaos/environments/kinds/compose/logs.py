@@ -49,11 +49,14 @@ async def collect_from(containers: ProjectContainers, into: Path, redactor: Reda
         facts.append(LogCollected(member=name, path=f"{LOGS}/{name}/{file}", bytes=len(kept), truncated=cut))
 
     async def collect(name: str, container: Container, now: str) -> None:
+        if container.exit_status and name not in containers.members:  # nobody else watches it
+            facts.append(ProblemNoted(where=f"service {name}", message=f"it has ended with status {container.exit_status}"))
         filters = json.dumps({"container": [container.id], "event": _EVENTS})
         try:
             keep(name, "inspect.json", _inspected(container))
             keep(name, "events.jsonl", (await engine.call("GET", "/events", since=1, until=now, filters=filters)).content)
-            keep(name, log_name(name), await _output(engine, container, _MOST_LINES))
+            if container.facts["HostConfig"]["LogConfig"]["Type"] != "none":
+                keep(name, log_name(name), await _output(engine, container, _MOST_LINES))
         except (EnvironmentProblem, OSError) as error:
             facts.append(ProblemNoted(where=f"logs of {name}", message=str(error)))
 

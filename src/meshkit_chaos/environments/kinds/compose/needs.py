@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-import uuid
 from collections.abc import Callable, Iterator, Mapping
 from typing import Final
 
 from meshkit_chaos.environments.kinds.compose.engine import DockerEngine
-from meshkit_chaos.environments.kinds.compose.link_helpers import RECIPE, LinkHelpers
-from meshkit_chaos.environments.kinds.compose.programs import output_of, variables_for
+from meshkit_chaos.environments.kinds.compose.link_helpers import RECIPE
+from meshkit_chaos.environments.kinds.compose.programs import variables_for
 from meshkit_chaos.environments.kinds.compose.project import IMAGE_WITHIN_S
+from meshkit_chaos.environments.tool_output import output_of
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import CATALOGUE
 from meshkit_chaos.plan import InjectNode, Plan
@@ -24,8 +24,13 @@ QUEUES_OF: Final = {"bandwidth": ("htb",)} | dict.fromkeys(
     ("latency", "duplication", "reordering", "corruption"), ("htb", "netem")
 )
 """What faults need besides nftables."""
-_TRIAL_S: Final = 20
-_NO_PROJECT: Final = "-"
+_CONFINED: Final = (
+    "--network=none",
+    "--cap-drop=ALL",
+    "--cap-add=NET_ADMIN",
+    "--security-opt=no-new-privileges",
+    "--read-only",
+)
 
 
 def link_faults(plan: Plan) -> list[str]:
@@ -57,16 +62,12 @@ async def fetch_helper(engine: DockerEngine, image: str, say: Callable[[str], No
 
 
 async def missing_in_kernel(engine: DockerEngine, image: str) -> dict[str, str]:
-    """What fails in a helper without any network, and its words. Raises EnvironmentProblem."""
-    helpers, name = LinkHelpers(engine, _NO_PROJECT, image), f"meshkit-chaos-trial-{uuid.uuid4().hex[:16]}"
-    missing = {}
-    try:
-        await helpers.start(name, network="none", lasting_s=_TRIAL_S)
-        for part, line in _TRIALS.items():
-            try:
-                await helpers.run(name, line)
-            except EnvironmentProblem as error:
-                missing[part] = error.message
-    finally:
-        await engine.remove_container(name)
-    return missing
+    """What fails in a helper without any network, and its words. Raises EnvironmentProblem.
+
+    By ``docker run``, which goes on if we are killed: the Engine never removes a container that was made and not started.
+    """
+    script = "; ".join(f"said=$({line} 2>&1) || echo {part} $said" for part, line in _TRIALS.items())
+    argv = ("docker", "run", "--rm", *_CONFINED, "--user=0", "--entrypoint=sh", "--", image, "-fc", script)
+    printed = await output_of(argv, what=f"the helper ({image})", env=variables_for(engine.variables))
+    failed = (line.partition(" ") for line in printed.decode(errors="replace").splitlines())
+    return {part: f"the helper ({image}) says: {said[:200]}" for part, _, said in failed}

@@ -1,49 +1,19 @@
-"""The user's own ``docker`` and Compose: find them, ask which Engine they mean, and run them."""
+"""The user's own ``docker`` and Compose: find them, and ask which Engine they mean."""
 
 from __future__ import annotations
 
-import asyncio
-import contextlib
 import json
 import os
 import re
 import shutil
-import signal
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from typing import Final
 
+from meshkit_chaos.environments.tool_output import output_of
 from meshkit_chaos.errors import EnvironmentProblem
 
 _ENGINE_VARIABLES: Final = ("DOCKER_HOST", "DOCKER_CONTEXT", "DOCKER_TLS", "DOCKER_TLS_VERIFY", "DOCKER_CERT_PATH")
-_QUOTED_LINES: Final = 3
 _INSTALL: Final = "see https://docs.docker.com/compose/install/"
-
-
-async def output_of(
-    argv: Sequence[str], *, what: str, env: Mapping[str, str], given: bytes = b"", within_s: float = 30
-) -> bytes:
-    """Run a program with ``given`` as its input. Raises EnvironmentProblem with its last lines unless it ends with 0."""
-    pipe = asyncio.subprocess.PIPE
-    try:
-        process = await asyncio.create_subprocess_exec(
-            *argv, env=env, stdin=pipe, stdout=pipe, stderr=pipe, start_new_session=True
-        )
-    except OSError as error:
-        raise EnvironmentProblem(f"{what} cannot be run: {argv[0]}: {error.strerror}", hint=_INSTALL) from error
-    try:
-        async with asyncio.timeout(within_s):
-            out, errors = await process.communicate(given)
-    except TimeoutError:
-        raise EnvironmentProblem(f"{what} did not end within {within_s:g} s") from None
-    finally:
-        if process.returncode is None:
-            with contextlib.suppress(ProcessLookupError):
-                os.killpg(process.pid, signal.SIGKILL)  # the plugin is a child of `docker`
-            await asyncio.shield(process.communicate())
-    if process.returncode:
-        lines = (errors or out).decode(errors="replace").strip().splitlines()[-_QUOTED_LINES:]
-        raise EnvironmentProblem(f"{what} failed: {'; '.join(line.strip() for line in lines)}")
-    return out
 
 
 async def current_engine() -> dict[str, str]:

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.environments.kinds.compose.engine import DockerEngine
-from meshkit_chaos.environments.kinds.compose.programs import find_compose, output_of, variables_for
+from meshkit_chaos.environments.kinds.compose.programs import find_compose, variables_for
 from meshkit_chaos.environments.kinds.compose.project_model import (
     Model,
     ServiceChanges,
@@ -25,6 +25,7 @@ from meshkit_chaos.environments.processes import MARKER_VARIABLE
 from meshkit_chaos.environments.secrets import Secrets
 from meshkit_chaos.environments.state import EnvironmentState
 from meshkit_chaos.environments.templates import render
+from meshkit_chaos.environments.tool_output import output_of
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.scenario.kinds.compose.kind import settings_of
 
@@ -53,9 +54,6 @@ class ComposeProject:
             )
             self._model = json.loads(await self._run(options, ("config", "--format=json")))
         return self._model
-
-    async def external_volumes(self) -> set[str]:
-        return {volume["name"] for volume in ((await self.model()).get("volumes") or {}).values() if volume.get("external")}
 
     async def fetch_images(self, engine: DockerEngine, say: Callable[[str], None]) -> None:
         """Build what has a recipe, and pull what the Engine lacks."""

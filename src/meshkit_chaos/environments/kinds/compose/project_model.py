@@ -51,6 +51,11 @@ def services_of(model: Model, members: Collection[str]) -> dict[str, str]:
     return found
 
 
+def external_names(model: Model, section: str) -> dict[str, str]:
+    """The ``networks`` or ``volumes`` that are not the project's own: what the files call each, and what the Engine does."""
+    return {key: one["name"] for key, one in (model.get(section) or {}).items() if one.get("external")}
+
+
 def _replicas(service: Model) -> int:
     return int(service.get("scale", (service.get("deploy") or {}).get("replicas", 1)))
 
@@ -79,7 +84,9 @@ def isolated(model: Model, project: str, members: Mapping[str, ServiceChanges]) 
             if not found.get("external"):
                 found["name"] = f"{project}_{name}"
     services = model["services"]
+    named = {service["container_name"]: name for name, service in services.items() if "container_name" in service}
     for service in services.values():
+        _refer_to_services(service, named)
         service.pop("build", None)
         service["pull_policy"] = "never"
         if "container_name" in service:
@@ -95,6 +102,18 @@ def isolated(model: Model, project: str, members: Mapping[str, ServiceChanges]) 
         needs = service.get("depends_on") or {}
         needs |= {own_service(member, origin): needs[origin] for member, origin in origins.items() if origin in needs}
     return model
+
+
+def _refer_to_services(service: Model, named: Mapping[str, str]) -> None:
+    """``container:NAME`` must mean the run's container, not the team's own of that name. ``named``: name → service."""
+    for key in ("network_mode", "pid", "ipc"):
+        kind, _, name = service.get(key, "").partition(":")
+        if kind == "container" and name in named:
+            service[key] = f"service:{named[name]}"
+    for index, source in enumerate(service.get("volumes_from") or ()):
+        match source.split(":"):
+            case ["container", name, *mode] if name in named:
+                service["volumes_from"][index] = ":".join((named[name], *mode))
 
 
 def _of_member(service: Model, names: tuple[str, ...], changes: ServiceChanges) -> Model:

@@ -10,7 +10,7 @@ import asyncio
 import errno
 import ipaddress
 import socket
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final
 from urllib.parse import urlsplit
@@ -66,8 +66,8 @@ async def locate(engine: DockerEngine) -> EngineLocation:
 class ContainerRoutes(FromHere):
     """A ``Reach`` that knows the containers of a project by name; any other host is connected to as usual."""
 
-    def __init__(self, containers: ProjectContainers, members: Collection[str]) -> None:
-        self._containers, self._members = containers, members
+    def __init__(self, containers: ProjectContainers) -> None:
+        self._containers = containers
         self._location: EngineLocation | None = None
 
     async def location(self) -> EngineLocation:
@@ -76,8 +76,8 @@ class ContainerRoutes(FromHere):
 
     async def resolve(self, host: str, port: int) -> tuple[str, int]:
         """Raises EnvironmentProblem. One that is down is never tried: its address may be another container's by now."""
-        container = await self._containers.find(member_name(host))
-        if container is None and host not in self._members:
+        container = (await self._containers.listed()).get(member_name(host))
+        if container is None and host not in self._containers.members:
             return host, port
         if container is not None and container.up and container.shared_network.startswith("container:"):
             container = await self._containers.by_id(container.shared_network.removeprefix("container:"))
@@ -97,16 +97,19 @@ class ContainerRoutes(FromHere):
         """Template values for a program of this machine, which knows no container by name. Raises EnvironmentProblem."""
         real = dict(values)
         if any("${member.container}" in word for word in argv):
-            real["member.container"] = (await self._containers.needed(values["member.name"])).id
+            real["member.container"] = (await self._container(values["member.name"])).id
         for key, name in values.items():
             if key.endswith(".host") and any(f"${{{key}}}" in word for word in argv):
-                real[key] = next(iter((await self._containers.needed(name)).addresses), name)
+                real[key] = next(iter((await self._container(name)).addresses), name)
         for key, port in values.items():
             whose, is_port, _ = key.partition(".port.")
             if is_port and any(f"${{{key}}}" in word for word in argv):
                 host, number = await self.resolve(values[f"{whose}.host"], int(port))
                 real |= {f"{whose}.host": host, key: str(number)}
         return real
+
+    async def _container(self, name: str) -> Container:
+        return (await self._containers.listed()).get(name) or await self._containers.needed(name)
 
     async def for_url(self, url: str) -> str:
         """The same for an address, whose host may be a service. Raises EnvironmentProblem."""

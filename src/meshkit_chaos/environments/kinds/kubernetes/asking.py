@@ -23,8 +23,8 @@ class PodAsking:
         self._document, self._pods, self._secrets, self._folder = state.description.path, scope.pods, secrets, folder
         self._specs = {spec.name: spec for spec in state.members}
         hosts = {spec.values["member.host"]: spec.name for spec in state.members}
-        self._reach = PodReach(scope.api.connection, scope.mesh, pods=scope.pods, hosts=hosts)
-        self.client = pod_client(self._reach, state.description.tls, Path(self._document).parent)
+        self.reach = PodReach(scope.api.connection, scope.mesh, pods=scope.pods, hosts=hosts)
+        self.client = pod_client(self.reach, state.description.tls, Path(self._document).parent)
         self.may_run = permission.NOTHING
 
     async def check(self, member: str, check: Check, timeout: Duration) -> CheckResult:  # noqa: ASYNC109  # part of the check
@@ -41,7 +41,7 @@ class PodAsking:
             may_run=permission.NOTHING,
             client=self.client,
             timeout=timeout,
-            reach=Knocking(self._reach, timeout) if isinstance(check, TcpCheck) and check.expect is None else self._reach,
+            reach=Knocking(self.reach, timeout) if isinstance(check, TcpCheck) and check.expect is None else self.reach,
         )
 
     async def operate(self, member: str, argv: tuple[str, ...], *, what: str, within: Duration, undoes: bool) -> Ended:
@@ -61,4 +61,4 @@ class PodAsking:
 
     async def close(self) -> None:
         await self.client.aclose()
-        await self._reach.close()
+        await self.reach.close()

@@ -32,6 +32,7 @@ from meshkit_chaos.environments.kinds.kubernetes.own_namespace import (
 )
 from meshkit_chaos.environments.kinds.kubernetes.pods import WorkloadPods
 from meshkit_chaos.environments.kinds.kubernetes.preflight import cluster_lacks, mesh_lacks
+from meshkit_chaos.environments.role_holders import role_holders
 from meshkit_chaos.environments.secrets import Secrets
 from meshkit_chaos.environments.state import EnvironmentState, save_state
 from meshkit_chaos.errors import CannotRun, EnvironmentProblem
@@ -51,6 +52,7 @@ class KubernetesEnvironment:
 
     data_folder = ""
     same_boot = True
+    gateway = "the API server"
 
     def __init__(self, state: EnvironmentState, folder: Path, *, for_one_run: bool = False) -> None:
         self.state, self.marker = state, state.marker
@@ -208,7 +210,7 @@ class KubernetesEnvironment:
             self._running_since[member] = self._clock.monotonic_ns()
             await self.scope.pods.until(member, lambda pod: pod is not None and pod.ready)
             while ready is not None and not last.ok:
-                last = await self.check(member, ready.check, _ASK_WITHIN)
+                last = await self.check(member, ready.check, self._timeout_of(ready.check))
                 await asyncio.sleep(0 if last.ok else _ASK_EVERY_S)
 
     def running_since(self, member: str) -> int | None:
@@ -227,12 +229,14 @@ class KubernetesEnvironment:
             return dict.fromkeys(self._specs, error)
 
     async def holders(self, role: str) -> frozenset[str]:
-        check = self._description.roles.get(role)
-        if check is None:
-            raise EnvironmentProblem(f"environment {self._description.name} knows no role {role!r}")
-        within = self.scope.patience if isinstance(check, CommandCheck) else _ASK_WITHIN
-        results = await asyncio.gather(*(self.check(member, check, within) for member in self._specs))
-        return frozenset(member for member, result in zip(self._specs, results, strict=True) if result.ok)
+        return await role_holders(role, self._description, ask=self.check, timeout_of=self._timeout_of)
+
+    def _timeout_of(self, check: Check) -> Duration:
+        return self.scope.patience if isinstance(check, CommandCheck) else _ASK_WITHIN
+
+    async def ping_gateway(self) -> None:
+        if not self._asking.reach.direct:
+            await self.scope.pods.workload()
 
     async def check(self, member: str, check: Check, timeout: Duration) -> CheckResult:  # noqa: ASYNC109  # part of the check
         return await self._asking.check(member, check, timeout)

@@ -5,6 +5,9 @@ Refuses, with every reason and before anything is created, what would reach beyo
 
 from __future__ import annotations
 
+import contextlib
+import json
+import os
 import re
 import shutil
 from collections.abc import Collection, Iterator
@@ -15,10 +18,10 @@ from typing import Any, Final
 import yaml
 
 from meshkit_chaos.environments.kinds.kubernetes.client.api import KubeApi
-from meshkit_chaos.environments.kinds.kubernetes.client.programs import output_of
 from meshkit_chaos.environments.kinds.kubernetes.client.resources import WORKLOADS, ApiResource, Object, at, name_of
 from meshkit_chaos.environments.kinds.kubernetes.needs import ClusterNeed
 from meshkit_chaos.environments.kinds.kubernetes.preflight import workload_lacks
+from meshkit_chaos.environments.tool_output import output_of
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.scenario.kinds.kubernetes.settings import KubernetesMesh
 
@@ -42,11 +45,12 @@ class Manifest:
 
 
 class _AsKubectl(yaml.SafeLoader):
-    """Dates, and a lone ``=``, stay the text that they are."""
+    """Dates, times such as ``12:30``, and a lone ``=`` stay the text that they are."""
 
-
-for _tag in ("timestamp", "value", "binary"):
-    _AsKubectl.add_constructor(f"tag:yaml.org,2002:{_tag}", lambda _, node: node.value)
+    def construct_object(self, node: yaml.Node, deep: bool = False) -> Any:
+        kind = node.tag.rpartition(":")[2]
+        as_text = kind in {"timestamp", "value", "binary"} or (kind in {"int", "float"} and ":" in node.value)
+        return node.value if as_text else super().construct_object(node, deep)
 
 
 async def read_manifests(mesh: KubernetesMesh) -> list[Manifest]:
@@ -67,14 +71,16 @@ async def _kustomized(path: Path) -> str:
     program = ("kustomize", "build") if shutil.which("kustomize") else ("kubectl", "kustomize")
     folder = path.parent if path.name in _KUSTOMIZATIONS else path
     what = f"`{' '.join(program)}` for {folder}"
-    return (await output_of((*program, str(folder)), what=what, variables={}, install="install kubectl or kustomize")).decode()
+    return (
+        await output_of((*program, str(folder)), what=what, env=os.environ, install="install kubectl or kustomize")
+    ).decode()
 
 
 def _files(path: Path) -> dict[Path, str]:
     if (path / "Chart.yaml").is_file():
         raise CannotRun(f"{path} is a Helm chart", hint=f"name what `helm template --namespace {ANY_NAMESPACE}` prints of it")
     texts = {}
-    for file in sorted(one for one in path.rglob("*") if one.suffix in _SUFFIXES) if path.is_dir() else [path]:
+    for file in _files_below(path) if path.is_dir() else [path]:
         try:
             if file.stat().st_size > _LARGEST:
                 raise CannotRun(f"the manifest {file} is larger than {_LARGEST // 2**20} MB")
@@ -88,9 +94,21 @@ def _files(path: Path) -> dict[Path, str]:
     return texts
 
 
+def _files_below(folder: Path) -> list[Path]:
+    """None that are hidden: a ConfigMap that is mounted has each of its files in a hidden folder once more."""
+    found = (one for one in folder.rglob("*") if one.suffix in _SUFFIXES)
+    return sorted(one for one in found if not any(part.startswith(".") for part in one.relative_to(folder).parts))
+
+
+def _documents(text: str) -> list[Any]:
+    with contextlib.suppress(ValueError):
+        return [json.loads(text)]  # it may be indented with tabs, which YAML may not
+    return [one for one in yaml.load_all(text, _AsKubectl) if one is not None]
+
+
 def _parsed(source: Path, text: str) -> Iterator[Manifest]:
     try:
-        documents: list[Any] = [one for one in yaml.load_all(text, _AsKubectl) if one is not None]
+        documents = _documents(text)
     except (yaml.YAMLError, RecursionError) as error:  # its own words would quote the line, which may be a Secret's
         mark = getattr(error, "problem_mark", None)
         raise CannotRun(f"the manifest {source}{f':{mark.line + 1}' if mark else ''} is not YAML") from None
@@ -115,6 +133,8 @@ async def placed_manifests(
         resource = next((one for one in served[version] if one["kind"] == kind and "/" not in one["name"]), None)
         if resource is None:
             reasons.append(f"{manifest}: this cluster knows no {kind} of {version}")
+        elif kind == "Namespace":
+            reasons.append(f"{manifest} belongs to the whole cluster: leave it out, for each run makes a namespace of its own")
         elif not resource["namespaced"]:
             reasons.append(f"{manifest} belongs to the whole cluster and would outlive the run: install it beforehand")
         elif (other := at(manifest.body, "metadata.namespace") or namespace) != namespace:

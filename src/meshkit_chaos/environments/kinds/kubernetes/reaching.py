@@ -45,11 +45,15 @@ class PodReach(FromHere):
     def _by(self) -> ReachBy:
         return self._mesh.seen_from(inside=self._connection.context.inside).reach
 
+    @property
+    def direct(self) -> bool:
+        return self._by == "direct"
+
     async def connect(self, host: str, port: int) -> Streams:
         if host.lower() not in self._hosts:
             return await super().connect(host, port)
         pod = await self._pod(host)
-        if self._by == "direct":
+        if self.direct:
             return await super().connect(pod.address, port)
         return await self._forwarder.connect(self._namespace, pod.name, port)
 
@@ -65,7 +69,7 @@ class PodReach(FromHere):
         return pod
 
     def tunnels(self, host: str) -> bool:
-        return self._by != "direct" and host.lower() in self._hosts
+        return not self.direct and host.lower() in self._hosts
 
     def proxies(self, request: httpx2.Request) -> bool:
         """The proxy shows no certificate and checks none, and keeps ``Authorization`` and ``Host`` for itself."""

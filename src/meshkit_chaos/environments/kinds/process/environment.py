@@ -38,6 +38,7 @@ from meshkit_chaos.environments.kinds.process.users import other_account
 from meshkit_chaos.environments.membership import Roster
 from meshkit_chaos.environments.permission import NOTHING, Allowed
 from meshkit_chaos.environments.processes import DATA_PREFIX, log_name
+from meshkit_chaos.environments.role_holders import role_holders
 from meshkit_chaos.environments.secrets import Secrets, anchored
 from meshkit_chaos.environments.state import EnvironmentState, MemberSpec, owned_state, ports_of, save_state
 from meshkit_chaos.errors import EnvironmentProblem
@@ -311,12 +312,8 @@ class ProcessEnvironment:
         return {name: one(name) for name in (*self._lasting, *(() if self._lab is None else (SWITCH,)))}
 
     async def holders(self, role: str) -> frozenset[str]:
-        check = self._description.roles.get(role)
-        if check is None:
-            raise EnvironmentProblem(f"environment {self._description.name} knows no role {role!r}")
-        names = [name for name, spec in self._specs.items() if spec.of_mesh]
-        results = await asyncio.gather(*(self.check(name, check, _ROLE_TIMEOUT, closely=False) for name in names))
-        return frozenset(name for name, result in zip(names, results, strict=True) if result.ok)
+        ask = partial(self.check, closely=False)
+        return await role_holders(role, self._description, ask=ask, timeout_of=lambda _: _ROLE_TIMEOUT)
 
     async def check(
         self,

@@ -21,7 +21,7 @@ from meshkit_chaos.scenario.filling import filled
 from meshkit_chaos.scenario.findings import At
 from meshkit_chaos.scenario.grammar_environment import CountedMembers, KindDocument
 from meshkit_chaos.scenario.kinds.compose.grammar import ComposeText, OtherServiceText, ReplicatedMembers
-from meshkit_chaos.scenario.kinds.compose.settings import ComposeSettings
+from meshkit_chaos.scenario.kinds.compose.settings import STOP_WITHIN, ComposeSettings
 from meshkit_chaos.scenario.reachable import known_in
 from meshkit_chaos.slo.codec import builtins
 
@@ -47,6 +47,7 @@ def _built(text: ComposeText, shared: EnvironmentDescription) -> EnvironmentDesc
         binaries=built_binaries(text.binaries),
         membership=built_membership(text.membership),
         drain=text.drain.drain() if text.drain else None,
+        stop_within=text.stop_within or STOP_WITHIN,
         settings=builtins(filled(ComposeSettings, text.compose, ports=ports)),
     )
 

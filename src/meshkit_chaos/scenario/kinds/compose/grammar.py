@@ -6,7 +6,6 @@ from typing import Annotated, Any
 
 from pydantic_core import PydanticCustomError
 
-from meshkit_chaos.scenario.environment import EnvironmentDescription
 from meshkit_chaos.scenario.filling import listed
 from meshkit_chaos.scenario.grammar_checks import ArgumentList
 from meshkit_chaos.scenario.grammar_drain import DrainText
@@ -17,7 +16,7 @@ from meshkit_chaos.scenario.grammar_model import Strict
 from meshkit_chaos.scenario.grammar_native import BinaryText
 from meshkit_chaos.scenario.grammar_started import Ports, ReadyText
 from meshkit_chaos.scenario.grammar_values import TAG_MARK, Identifier, Line, Span, Text, VariableName, key, needed
-from meshkit_chaos.scenario.kinds.compose.settings import ComposeSettings
+from meshkit_chaos.scenario.kinds.compose.settings import STOP_WITHIN, ComposeSettings
 
 _MOST_OTHERS = 20
 
@@ -106,8 +105,6 @@ class ComposeText(EnvironmentText):
     clients: Annotated[list[OtherServiceText], Field(max_length=_MOST_OTHERS)] | None = key(
         "Services that use the mesh while it is broken.", examples=[[{"name": "load"}]]
     )
-    stop_within: Span | None = key(
-        "How long a member may take to end after its stop signal.", EnvironmentDescription.stop_within
-    )
+    stop_within: Span | None = key("How long a member may take to end after its stop signal.", default=STOP_WITHIN)
     drain: DrainText | None = key("What a member is asked before it ends, where a fault says `drain: first`.")
     membership: MembershipText | None = key("How members leave the mesh and join it again, through its own interface.")

@@ -10,6 +10,8 @@ from meshkit_chaos.slo import Duration
 
 HELPER_IMAGE: Final = "meshkit-chaos-helper:1"
 """Built on the Engine when it is first needed. A change of its recipe needs a new tag."""
+STOP_WITHIN: Final = Duration(10 * 10**9)
+"""What ``docker stop`` grants."""
 
 
 class ComposeSettings(Struct, frozen=True, kw_only=True):

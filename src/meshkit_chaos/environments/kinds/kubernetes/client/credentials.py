@@ -20,7 +20,7 @@ import httpx2
 import msgspec
 
 from meshkit_chaos.environments.kinds.kubernetes.client.kubeconfig import ClusterEntry, ExecPlugin, KubeContext
-from meshkit_chaos.environments.kinds.kubernetes.client.programs import output_of
+from meshkit_chaos.environments.tool_output import output_of
 from meshkit_chaos.errors import EnvironmentProblem
 
 _REREAD_AFTER_S: Final = 60
@@ -88,7 +88,9 @@ async def _ask(plugin: ExecPlugin, cluster: ClusterEntry) -> _Issued:
         spec["cluster"] = msgspec.to_builtins(told)
     variables = {one.name: one.value for one in plugin.env}
     variables["KUBERNETES_EXEC_INFO"] = json.dumps({"apiVersion": plugin.api_version, "kind": "ExecCredential", "spec": spec})
-    printed = await output_of((plugin.command, *plugin.args), what=what, variables=variables, install=plugin.install_hint)
+    printed = await output_of(
+        (plugin.command, *plugin.args), what=what, env=os.environ | variables, install=plugin.install_hint
+    )
     try:
         issued = msgspec.json.decode(printed, type=_ExecCredential).status
     except msgspec.MsgspecError as error:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import re
 from collections.abc import AsyncIterator
 from typing import Final
@@ -62,9 +63,11 @@ class FakeApiServer:
         except (OSError, asyncio.IncompleteReadError):
             pass  # the client has gone
         finally:
-            writer.transport.abort()
+            with contextlib.suppress(AttributeError):  # Python 3.11.2 raises it for TLS that is closed already
+                writer.transport.abort()
 
     async def _answer(self, asked: ApiExchange) -> None:
+        await self._objects.until(lambda: not self._behaviour.stalled)
         user = self._user(asked)
         if self._behaviour.throttled:
             self._behaviour.throttled -= 1

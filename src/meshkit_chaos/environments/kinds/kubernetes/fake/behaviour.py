@@ -13,6 +13,7 @@ class ClusterBehaviour:
     ``chaos_mesh``: with ``hung`` its controller does nothing; with ``no netem`` faults that need it never inject and never go.
     ``least_ready``: a disruption budget. ``baseline``: Pod Security refuses ``hostPID``. ``watch_errors``: 410 or 504 for each
     of the next watches. ``throttled``: so many requests get 429. ``ahead_s``: its clock, which ends durations and Leases.
+    ``stalled``: the API server answers nobody.
     """
 
     chaos_mesh: Literal["works", "absent", "hung", "no netem", "webhook down"] = "works"
@@ -25,4 +26,5 @@ class ClusterBehaviour:
     baseline: bool = False
     watch_errors: list[int] = field(default_factory=list)
     throttled: int = 0
+    stalled: bool = False
     ahead_s: float = 0

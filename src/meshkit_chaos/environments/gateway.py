@@ -1,0 +1,30 @@
+"""Notice when the server through which members are reached is away, so that their silence is not blamed on the mesh."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import Final
+
+from meshkit_chaos.environments.protocol import BehindGateway, Environment
+from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.journal.events import GATEWAY, ProblemNoted
+
+_PING_EVERY_S: Final = 0.5
+_ANSWER_WITHIN_S: Final = 2
+"""Together less than ``GATEWAY_NOTED_NS``."""
+
+
+async def watch_gateway(environment: Environment, note: Callable[[ProblemNoted], object]) -> None:
+    """Until its first outage: from then on faults, too, may have lasted longer than they were to."""
+    if not isinstance(environment, BehindGateway):
+        return
+    try:
+        while True:
+            async with asyncio.timeout(_ANSWER_WITHIN_S):
+                await environment.ping_gateway()
+            await asyncio.sleep(_PING_EVERY_S)
+    except TimeoutError:
+        note(ProblemNoted(where=GATEWAY, message=f"{environment.gateway} did not answer within {_ANSWER_WITHIN_S} s"))
+    except EnvironmentProblem as error:
+        note(ProblemNoted(where=GATEWAY, message=error.message))

@@ -1,0 +1,44 @@
+"""Where a run's project would meet containers that already run, such as the team's own of the same compose file."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from collections.abc import Iterator, Sequence
+
+from meshkit_chaos.environments.kinds.compose.containers import Container
+from meshkit_chaos.environments.kinds.compose.engine import DockerEngine
+from meshkit_chaos.environments.kinds.compose.project_model import Model, external_names
+from meshkit_chaos.errors import EnvironmentProblem
+
+
+async def running_containers(engine: DockerEngine) -> list[Container]:
+    listed = await engine.get("/containers/json")
+    found = await asyncio.gather(*(engine.get(f"/containers/{one['Id']}/json") for one in listed))
+    return [Container(facts) for facts in found if facts is not None]
+
+
+def refuse_taken_names(model: Model, neighbours: Sequence[Container]) -> None:
+    """Docker would answer with either container: the run's would get the other's clients, and the other hide the faults."""
+    external = external_names(model, "networks")
+    for name, service in model["services"].items():
+        for key in sorted(external.keys() & service.get("networks", {})):
+            network, ours = external[key], {name, *(service["networks"][key] or {}).get("aliases", ())}
+            for other in (one for one in neighbours if network in one.networks):
+                if taken := ours & {other.name, *(other.networks[network].get("Aliases") or ())}:
+                    raise EnvironmentProblem(
+                        f"the container {other.name} already answers to {min(taken)} in the external network {network}",
+                        hint=f"stop it, or add a compose file with `networks: {{{key}: {{external: false}}}}`",
+                    )
+
+
+def shared_data(model: Model, neighbours: Sequence[Container]) -> Iterator[str]:
+    """In words, the folders and volumes that both may write to. No refusal: often they hold only settings or source code."""
+    users = {mount.get("Name") or mount["Source"]: one.name for one in neighbours for mount in one.facts["Mounts"] or ()}
+    external = external_names(model, "volumes")
+    for name, service in model["services"].items():
+        for mount in service.get("volumes") or ():
+            source = mount.get("source", "")
+            place = source if mount["type"] == "bind" and os.path.isdir(source) else external.get(source)  # noqa: PTH112  # never raises
+            if place in users and not mount.get("read_only"):
+                yield f"{name} may write to {place}, which the container {users[place]} is using"

@@ -1,0 +1,22 @@
+"""Which members have a role now: all are asked its check at once. Refuses a role that the environment does not know."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+
+from meshkit_chaos.environments.draining import Ask
+from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.scenario.environment import EnvironmentDescription
+from meshkit_chaos.slo import Check, Duration
+
+
+async def role_holders(
+    role: str, description: EnvironmentDescription, *, ask: Ask, timeout_of: Callable[[Check], Duration]
+) -> frozenset[str]:
+    check = description.roles.get(role)
+    if check is None:
+        raise EnvironmentProblem(f"environment {description.name} knows no role {role!r}")
+    names = [member.name for member in description.members]
+    results = await asyncio.gather(*(ask(name, check, timeout_of(check)) for name in names))
+    return frozenset(name for name, result in zip(names, results, strict=True) if result.ok)

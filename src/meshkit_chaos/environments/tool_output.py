@@ -1,0 +1,55 @@
+"""Run one of the operator's tools for all that it prints: Docker, Compose, kustomize, a credential plugin."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import signal
+from asyncio.subprocess import DEVNULL, PIPE
+from collections.abc import Mapping, Sequence
+from typing import Final
+
+from meshkit_chaos.errors import EnvironmentProblem
+
+_QUOTED_LINES: Final = 4
+_QUOTED: Final = 600
+
+
+async def output_of(
+    argv: Sequence[str], *, what: str, env: Mapping[str, str], given: bytes = b"", within_s: float = 60, install: str = ""
+) -> bytes:
+    """``given``: its input. ``install``: the hint where it is missing.
+
+    Raises EnvironmentProblem with its last complaint, never with its output, which may hold credentials.
+    """
+    try:
+        process = await asyncio.create_subprocess_exec(
+            *argv, env=env, stdin=PIPE if given else DEVNULL, stdout=PIPE, stderr=PIPE, start_new_session=True
+        )
+    except OSError as error:
+        raise EnvironmentProblem(
+            f"{what} cannot be run: {error.strerror}", hint=install.strip() or f"install {argv[0]}"
+        ) from None
+    try:
+        async with asyncio.timeout(within_s):
+            printed, said = await process.communicate(given or None)
+    except TimeoutError:
+        hint = "run it by hand to see what it waits for, such as a login"
+        raise EnvironmentProblem(f"{what} did not end within {within_s:g} s", hint=hint) from None
+    finally:
+        if process.returncode is None:
+            with contextlib.suppress(ProcessLookupError):
+                os.killpg(process.pid, signal.SIGKILL)  # with its children: Compose is one of `docker`
+            await asyncio.shield(process.communicate())
+    if process.returncode:
+        raise EnvironmentProblem(f"{what} ended with status {process.returncode}: {_complaint(said)}")
+    return printed
+
+
+def _complaint(said: bytes) -> str:
+    """Its last lines. Where the very last repeats an earlier one, as with Compose, the rest is only progress."""
+    *before, last = [line.strip() for line in said.decode(errors="replace").splitlines() if line.strip()][-_QUOTED_LINES:] or [
+        ""
+    ]
+    return (last if any(line.endswith(f" {last}") for line in before) else "; ".join((*before, last)))[-_QUOTED:]

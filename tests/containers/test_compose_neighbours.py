@@ -1,0 +1,79 @@
+"""What runs beside the members, in the project or outside it, is neither left broken nor mixed up with them."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from pathlib import Path
+
+import pytest
+from own_engine import OwnEngine
+from small_project import MESH, SERVER, deployed, request_for, write_project
+
+from meshkit_chaos.environments.kinds.compose.driver import DRIVER
+from meshkit_chaos.errors import CannotRun
+from meshkit_chaos.faults import Kill, Start
+from meshkit_chaos.journal.events import ProblemNoted
+
+pytestmark = [pytest.mark.slow, pytest.mark.lab]
+ONE = MESH.replace("{service: node, replicas: 3}", "[node]")
+WITH_SIDECAR = f"""
+services:
+  node:{SERVER}
+    container_name: primary
+    logging: {{driver: none}}
+  exporter:
+    image: local/busybox
+    command: [busybox, sh, -c, "trap 'exit 7' TERM; sleep 9999 & wait"]
+    network_mode: container:primary
+    volumes_from: ["container:primary:ro"]
+"""
+SHARING = f"""
+services:
+  node:{SERVER}
+    volumes: ["./data:/data", "./compose.yaml:/settings", ".:/source:ro"]
+networks: {{default: {{name: team, external: true}}}}
+"""
+
+
+def test_a_sidecar_follows_its_member(tmp_path: Path, engine: OwnEngine) -> None:
+    """Into the run's project and into its new network namespace. Its failure is told; a log that nobody keeps is not."""
+
+    async def problems() -> list[str]:
+        async with deployed(tmp_path, ONE + "roles: {slow: {command: [sleep, '1.1']}}", WITH_SIDECAR) as mesh:
+            holders = asyncio.create_task(mesh.holders("slow"))
+            await mesh.pull(Kill("node"))
+            await mesh.pull(Start("node"))
+            assert await holders == {"node"}
+            sidecar = await mesh.containers.needed("exporter")
+            assert engine.docker("exec", sidecar.id, "busybox", "wget", "-qO-", "http://127.0.0.1:8080/hostname")
+            await mesh.pull(Start("node"))
+            assert (await mesh.containers.needed("exporter")).identity == sidecar.identity
+            engine.docker("stop", sidecar.id)
+            facts = await DRIVER.collect_logs(mesh, tmp_path / "logs")
+        return [f"{one.where}: {one.message}" for one in facts if isinstance(one, ProblemNoted)]
+
+    assert asyncio.run(problems()) == ["service exporter: it has ended with status 7"]
+
+
+def test_the_teams_own_containers_are_not_disturbed_unawares(
+    tmp_path: Path, engine: OwnEngine, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """A name that is taken in an external network is refused, and a folder that both would write to is told."""
+    mounts = (f"-v{tmp_path}/data:/data", f"-v{tmp_path}/compose.yaml:/settings", f"-v{tmp_path}:/source")
+    write_project(tmp_path, ONE, SHARING)
+    request = request_for(tmp_path / "mesh.yaml", tmp_path / "environment")
+    with contextlib.ExitStack() as stack:
+        stack.callback(engine.clear)
+        engine.docker("network", "create", "team")
+        theirs = ("--name=theirs", "--network=team", "--network-alias=node", *mounts)
+        engine.docker("run", "--detach", *theirs, "local/busybox", "busybox", "sleep", "9999")
+        with pytest.raises(CannotRun, match="the container theirs already answers to node in the external network team"):
+            DRIVER.planned(request)
+        write_project(tmp_path, ONE, SHARING.partition("networks:")[0])
+        asyncio.run(_prepared(request))
+    assert capsys.readouterr().err == f"warning: node may write to {tmp_path}/data, which the container theirs is using\n"
+
+
+async def _prepared(request) -> None:
+    await (await DRIVER.prepared(request)).close()

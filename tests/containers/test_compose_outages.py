@@ -1,0 +1,83 @@
+"""An Engine that is slow or away is not the mesh's failure, and nothing stays on it."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import sys
+from collections.abc import AsyncIterator, Awaitable, Callable
+from pathlib import Path
+
+import pytest
+from own_engine import OwnEngine
+from small_project import MESH, SERVER, deployed
+
+from meshkit_chaos.slo import Duration, TcpCheck
+
+pytestmark = [pytest.mark.slow, pytest.mark.lab]
+ONE = MESH.replace("replicas: 3", "replicas: 1")
+ALONE = f"services:\n  node:{SERVER}    network_mode: bridge\n"
+TRIAL = """
+import asyncio, sys
+from meshkit_chaos.environments.kinds.compose import engine, needs
+asyncio.run(needs.missing_in_kernel(engine.DockerEngine({"DOCKER_HOST": sys.argv[1]}), needs.HELPER_IMAGE))
+"""
+
+
+@contextlib.asynccontextmanager
+async def relayed(engine: OwnEngine, before: Callable[[bytes], Awaitable[None]]) -> AsyncIterator[str]:
+    """Another ``DOCKER_HOST`` for the Engine. ``before`` sees what passes, and may raise OSError to cut the connection."""
+
+    async def copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        with contextlib.closing(writer), contextlib.suppress(OSError):
+            while data := await reader.read(2**16):
+                await before(data)
+                writer.write(data)
+
+    async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        answers, requests = await asyncio.open_unix_connection(engine.folder / "docker.sock")
+        await asyncio.gather(copy(reader, requests), copy(answers, writer))
+
+    with contextlib.closing(await asyncio.start_unix_server(serve, engine.folder / "relay.sock")):
+        yield f"unix://{engine.folder}/relay.sock"
+
+
+async def until_clean(engine: OwnEngine) -> None:
+    async with asyncio.timeout(90):
+        while await asyncio.to_thread(engine.things):  # noqa: ASYNC110  # another process cleans
+            await asyncio.sleep(0.3)
+
+
+def test_probes_do_not_wait_for_inspect(tmp_path: Path, engine: OwnEngine, monkeypatch: pytest.MonkeyPatch) -> None:
+    """That hangs for seconds whenever a container that is short of processor starts its health check."""
+    passed: list[bytes] = []
+
+    async def note(data: bytes) -> None:
+        passed.append(data)
+
+    async def probe() -> None:
+        async with relayed(engine, note) as host:
+            monkeypatch.setenv("DOCKER_HOST", host)
+            async with deployed(tmp_path, ONE, ALONE) as mesh:
+                inspect = f"{(await mesh.containers.needed('node-1')).path}/json".encode()
+                passed.clear()
+                assert (await mesh.check("node-1", TcpCheck(address="node-1:8080"), Duration.parse("30s"))).ok
+                assert inspect not in b"".join(passed)
+
+    asyncio.run(probe())
+
+
+def test_the_trial_of_the_kernel_leaves_nothing_when_it_is_killed(engine: OwnEngine) -> None:
+    """At the worst moment: its container is made, and not yet started."""
+
+    async def killed() -> None:
+        async def strike(data: bytes) -> None:
+            if data.startswith(b"HTTP/1.1 201"):
+                trial.kill()
+
+        async with relayed(engine, strike) as host:
+            trial = await asyncio.create_subprocess_exec(sys.executable, "-c", TRIAL, host)
+            assert await trial.wait() == -9
+            await until_clean(engine)
+
+    asyncio.run(killed())

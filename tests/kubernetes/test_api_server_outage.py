@@ -1,0 +1,22 @@
+"""Members are asked through the API server, so its outage must not pass for theirs."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from kube_world import in_loop, world_in
+
+from meshkit_chaos.environments.gateway import watch_gateway
+from meshkit_chaos.journal.events import GATEWAY, ProblemNoted
+
+
+@in_loop
+async def test_an_api_server_that_stalls_is_noted(tmp_path: Path) -> None:
+    """Unless pods are asked directly."""
+    noted: list[ProblemNoted] = []
+    async with world_in(tmp_path) as world:
+        world.cluster.behaviour.stalled = True
+        await world.open(reach="direct").ping_gateway()
+        await watch_gateway(world.open(), noted.append)
+        world.cluster.behaviour.stalled = False
+    assert noted == [ProblemNoted(where=GATEWAY, message="the API server did not answer within 2 s")]

@@ -1,0 +1,34 @@
+"""Manifests are read as kubectl reads them."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from pathlib import Path
+
+import pytest
+from kube_world import document
+
+from meshkit_chaos.cli.reading import load_environment_alone
+from meshkit_chaos.environments.kinds.kubernetes.locating import mesh_of
+from meshkit_chaos.environments.kinds.kubernetes.manifests import read_manifests
+
+SETTINGS = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "backup"}, "data": {"at": "12:30"}}
+
+
+@pytest.mark.parametrize(
+    "files",
+    [
+        {"tabs.json": json.dumps(SETTINGS, indent="\t")},
+        {"time.yaml": json.dumps(SETTINGS).replace('"', "")},
+        dict.fromkeys(("mounted.yaml", "..2026_01_01/mounted.yaml", "._mounted.yaml"), json.dumps(SETTINGS)),
+    ],
+    ids=lambda files: next(iter(files)),
+)
+def test_an_ordinary_folder_gives_its_one_object(tmp_path: Path, files: dict[str, str]) -> None:
+    """JSON may have tabs, a time of day is no number, and what is hidden is left out."""
+    for name, text in files.items():
+        (file := tmp_path / ".k8s" / name).parent.mkdir(exist_ok=True)
+        file.write_text(text)
+    mesh = mesh_of(load_environment_alone(document(tmp_path, namespace=None, deploy={"manifests": [".k8s"]})))
+    assert [one.body for one in asyncio.run(read_manifests(mesh))] == [SETTINGS]
