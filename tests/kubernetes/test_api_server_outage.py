@@ -7,7 +7,8 @@ from pathlib import Path
 from kube_world import in_loop, world_in
 
 from meshkit_chaos.environments.gateway import watch_gateway
-from meshkit_chaos.journal.events import GATEWAY, ProblemNoted
+from meshkit_chaos.journal.events import ProblemNoted
+from meshkit_chaos.journal.outages import GATEWAY
 
 
 @in_loop

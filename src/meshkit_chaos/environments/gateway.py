@@ -8,15 +8,16 @@ from typing import Final
 
 from meshkit_chaos.environments.protocol import BehindGateway, Environment
 from meshkit_chaos.errors import EnvironmentProblem
-from meshkit_chaos.journal.events import GATEWAY, ProblemNoted
+from meshkit_chaos.journal.events import ProblemNoted
+from meshkit_chaos.journal.outages import GATEWAY
 
 _PING_EVERY_S: Final = 0.5
 _ANSWER_WITHIN_S: Final = 2
-"""Together less than ``GATEWAY_NOTED_NS``."""
+"""Together less than ``NOTED_WITHIN_NS``."""
 
 
 async def watch_gateway(environment: Environment, note: Callable[[ProblemNoted], object]) -> None:
-    """Until its first outage: from then on faults, too, may have lasted longer than they were to."""
+    """Until its first outage, which counts for the rest of the run."""
     if not isinstance(environment, BehindGateway):
         return
     try:

@@ -330,11 +330,6 @@ class SecretLeaked(Event, frozen=True, kw_only=True, tag="secret.leaked"):
     file: str
 
 
-GATEWAY: Final = "the way to the members"
-"""The ``where`` of a problem by which members could not be reached. It is noted at most ``GATEWAY_NOTED_NS`` after it began."""
-GATEWAY_NOTED_NS: Final = 3 * 10**9
-
-
 class ProblemNoted(Event, frozen=True, kw_only=True, tag="problem.noted"):
     """Something of ours or of a plugin's misbehaved and the run went on."""
 
