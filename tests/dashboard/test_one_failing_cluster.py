@@ -9,6 +9,7 @@ from gate_worlds import NOW, SECOND, decided, history, one_run, policy, result
 
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.culprit.red_night import red_nights
+from meshkit_chaos.dashboard.monitoring.latest_results import latest
 from meshkit_chaos.dashboard.shared import paths
 from meshkit_chaos.dashboard.site import Site
 from meshkit_chaos.dashboard.sources import DashboardSettings, Sources
@@ -65,11 +66,13 @@ def test_a_misspelt_cluster_is_shown_beside_those_that_reported() -> None:
     assert item.remedy.endswith("--subject cluster=EU-0, and import the results; not in the requirement: eu-0, eu-2")
 
 
-def test_the_pages_name_the_cluster_and_its_last_good_build() -> None:
-    """The scenario's page is not headed by whichever cluster ended last."""
-    reader = nights(".xx")
+@pytest.mark.parametrize("clusters", [3, 100])
+def test_the_pages_name_the_cluster_and_its_last_good_build(clusters: int) -> None:
+    """Neither they nor the metrics go by whichever cluster ended last."""
+    reader = nights(".xx", clusters=clusters)
+    assert [one.verdict for one in latest(reader, ())] == ["fail"]
     assert re.search(
         r"Fail About.*cluster eu-0: .*ast good 900d .{12}, first bad bad", text_of(paths.scenario("leader-killed"), reader)
     )
     assert re.search(r"failed in eu-0 on .* 900d \S+ → bad ", text_of(paths.READINESS, reader))
-    assert "c0ffee eu-0" in text_of(paths.GRID, reader)
+    assert f"c0ffee eu-{clusters - 1}" in text_of(paths.GRID, reader)

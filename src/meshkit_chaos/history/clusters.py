@@ -16,6 +16,7 @@ from meshkit_chaos.slo import Duration
 
 _ROUND: Final = Duration.parse("30m")
 _ROUND_OF_ONE_COMMIT: Final = Duration.parse("12h")
+_LOOKED_AT: Final = 20
 
 
 class Dated(Protocol):
@@ -78,3 +79,18 @@ def deciding_result(results: Sequence[PastScenario]) -> PastScenario | None:
     newest = next(iter(latest.values()))
     beside = (one for one in latest.values() if one.subject == newest.subject | {"cluster": cluster_of(one)})
     return next((one for one in beside if one.verdict == "fail" and same_round(one, newest)), newest)
+
+
+def with_failing_cluster(history: HistoryReader, results: Sequence[PastScenario]) -> Sequence[PastScenario]:
+    """The newest results of a scenario, and those of a cluster that fails with the newest build: many passes may bury them."""
+    newest = results[0]
+    if not cluster_of(newest):
+        return results
+    ask = Ask(scenarios=(newest.scenario,), newest=_LOOKED_AT)
+    build = {key: value for key, value in newest.subject.items() if key != "cluster"}
+    for failed in history.results(structs.replace(ask, subject=build, verdicts=("fail",))):
+        there = history.results(only_in(cluster_of(failed), ask))
+        if failed in there[:1]:
+            both = {one.invocation: one for one in (*results, *there)}
+            return sorted(both.values(), key=lambda one: (one.at, one.invocation), reverse=True)
+    return results

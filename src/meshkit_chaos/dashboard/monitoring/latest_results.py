@@ -11,6 +11,7 @@ from typing import Literal
 from msgspec import Struct
 
 from meshkit_chaos.history.cells import slowness
+from meshkit_chaos.history.clusters import deciding_result, with_failing_cluster
 from meshkit_chaos.history.model import Ask, OverviewReader, PastInvocation, PastObjective, PastScenario
 from meshkit_chaos.judge.verdict import VerdictName
 
@@ -45,7 +46,7 @@ class Latest(Struct, frozen=True, kw_only=True):
 
 def latest(reader: OverviewReader, held: Sequence[PastInvocation]) -> tuple[Latest, ...]:
     """Every scenario of the history, by name. ``held``: the newest invocations, newest first: they say what was announced."""
-    counted = {one.scenario: one for one in reader.results(Ask(newest=1))}
+    counted = {one.scenario: deciding_result(with_failing_cluster(reader, [one])) for one in reader.results(Ask(newest=1))}
     passed = {one.scenario: one.at for one in reader.results(Ask(verdicts=("pass",), newest=1))}
     announced: dict[str, int] = {}
     for past in held:

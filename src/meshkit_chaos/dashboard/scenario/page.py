@@ -16,6 +16,7 @@ from meshkit_chaos.dashboard.shared import paths
 from meshkit_chaos.dashboard.shared.wording import minute, short_subject, took_words
 from meshkit_chaos.dashboard.sources import RECENT_DELIVERIES, Sources
 from meshkit_chaos.history.cells import cell_of
+from meshkit_chaos.history.clusters import with_failing_cluster
 from meshkit_chaos.history.model import Ask, PastScenario
 from meshkit_chaos.judge.verdict import VerdictName
 
@@ -28,7 +29,7 @@ def scenario_text(sources: Sources, here: str, name: str, parameters: Mapping[st
     results = sources.reader.results(Ask(scenarios=(name,), newest=SCENARIO_RESULTS, invalidated=True))
     if not results:
         return None
-    made = scenario_page(results, here=here, around=scenario_context(sources))
+    made = scenario_page(with_failing_cluster(sources.reader, results), here=here, around=scenario_context(sources))
     more = older_link(results, room=SCENARIO_RESULTS, here=here)
     served = sources.settings.served
     values = {"scenario": made, "older": more, "room": SCENARIO_RESULTS, "served": served, "distrust": sources.log_warning()}

@@ -6,6 +6,7 @@ within each group the newest first.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from fnmatch import fnmatchcase
 from typing import Final
@@ -14,6 +15,7 @@ from msgspec import Struct
 
 from meshkit_chaos.gate.overrides import is_glob
 from meshkit_chaos.gate.policy import USUAL_BRANCHES, Policy
+from meshkit_chaos.history.clusters import cluster_of
 from meshkit_chaos.history.model import PastInvocation
 
 KEYS: Final = ("version", "branch")
@@ -90,13 +92,14 @@ def _of_its_own(invocations: list[PastInvocation], rank: Rank) -> list[PastInvoc
 
 
 def newest_with_branches(invocations: Sequence[PastInvocation], *, newest: int, rank: Rank) -> tuple[PastInvocation, ...]:
-    """The newest invocations, and the newest of each protected branch, so that many pull requests do not hide it."""
-    seen: dict[str, int] = {}
+    """The newest invocations, and the newest of each protected branch in each cluster, so that the others do not hide it."""
+    seen: Counter[tuple[str, str]] = Counter()
     found = []
     for number, one in enumerate(invocations):
-        branch = _branch(one)
-        seen[branch] = seen.get(branch, 0) + 1
-        if number < newest or (rank(branch) != OTHER and seen[branch] <= NEWEST_PER_BRANCH):
+        branch, cluster = _branch(one), cluster_of(one)
+        seen[branch, cluster] += 1
+        kept = rank(branch) != OTHER if branch else bool(cluster)
+        if number < newest or (kept and seen[branch, cluster] <= NEWEST_PER_BRANCH):
             found.append(one)
     return tuple(found)
 
