@@ -7,7 +7,6 @@ times of those runs longer.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import replace
 from functools import partial
 from math import floor
 from typing import Final
@@ -161,7 +160,7 @@ def _power(objective: str, runs: int, samples: Samples, rules: Regression, *, re
     if not runs:
         return 0.0
     # The other releases stay, as they share in the level; their times would only be reckoned with in vain.
-    asked = [(name, old if name == release else replace(old, times=())) for name, old in samples]
+    asked = [(name, old if name == release else structs.replace(old, times=())) for name, old in samples]
     new = ObjectiveSample(runs=runs, failures=0, times=(Span(0, 1),) * runs if release else ())
     comparisons = compare_samples(objective, new=new, earlier=asked, rules=rules)
     return max((one.power for one in comparisons if one.kind == ("time" if release else "failures")), default=0.0)
