@@ -20,6 +20,7 @@ import httpx2
 import msgspec
 
 from meshkit_chaos.environments.kinds.kubernetes.client.kubeconfig import ClusterEntry, ExecPlugin, KubeContext
+from meshkit_chaos.environments.syscalls import memfd_create
 from meshkit_chaos.environments.tool_output import output_of
 from meshkit_chaos.errors import EnvironmentProblem
 
@@ -110,9 +111,7 @@ def cluster_tls(cluster: ClusterEntry, certificate: bytes) -> ssl.SSLContext:
         if cluster.insecure_skip_tls_verify:
             tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE
         if certificate:
-            with os.fdopen(
-                os.memfd_create("client-key"), "wb", buffering=0
-            ) as file:  # ssl reads only files; this is on no disk
+            with os.fdopen(memfd_create("client-key"), "wb", buffering=0) as file:  # ssl reads only files; this is on no disk
                 file.write(certificate)
                 tls.load_cert_chain(f"/proc/self/fd/{file.fileno()}", password="")
     except (ssl.SSLError, ValueError) as error:
