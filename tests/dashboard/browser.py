@@ -9,7 +9,6 @@ from __future__ import annotations
 import hashlib
 import shutil
 import subprocess
-import tarfile
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
@@ -17,6 +16,8 @@ from pathlib import Path
 from typing import Any, Final
 
 import pytest
+
+from unpacking import untar
 
 AXE: Final = ("axe-core@4.14.1", "29348999450cdf2849a8e70b7912fc2da85a849da39c0d0d5394f51d4a9ed95c")
 RULES: Final = ("wcag2a", "wcag2aa", "wcag21a", "wcag21aa", "wcag22aa", "best-practice")
@@ -117,8 +118,7 @@ def axe_core(folder: Path) -> str:
     name, digest = AXE
     subprocess.run([npm, "pack", "--silent", name], cwd=folder, check=True, capture_output=True, timeout=300)
     (packed,) = folder.glob("*.tgz")
-    with tarfile.open(packed) as archive:
-        archive.extractall(folder, filter="data")
+    untar(packed, folder)
     text = (folder / "package" / "axe.min.js").read_bytes()
     assert hashlib.sha256(text).hexdigest() == digest
     return text.decode()

@@ -8,7 +8,6 @@ import dataclasses
 import json
 import shutil
 import subprocess
-import tarfile
 from pathlib import Path
 from typing import Any
 
@@ -20,6 +19,7 @@ from jsonschema import Draft4Validator
 from tracker_world import START, TOKEN, USER, World, action, github, jira
 
 from meshkit_chaos.measure.loopback import Answer, Request
+from unpacking import untar
 
 ISSUES = "/repos/acme/mesh/issues"
 
@@ -124,8 +124,7 @@ def package(name: str, version: str, folder: Path) -> Path:
         pytest.skip("npm is missing")
     subprocess.run([npm, "pack", "--silent", f"{name}@{version}"], cwd=folder, check=True, capture_output=True, timeout=300)
     (packed,) = folder.glob("*.tgz")
-    with tarfile.open(packed) as archive:
-        archive.extractall(folder, filter="data")
+    untar(packed, folder)
     return folder / "package"
 
 

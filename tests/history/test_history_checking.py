@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import tarfile
 from collections.abc import Callable, Mapping
 from pathlib import Path
 
@@ -21,6 +20,7 @@ from meshkit_chaos.history.pruning import carry_out, plan_prune
 from meshkit_chaos.history.retention import RetentionRules
 from meshkit_chaos.history.travel import Transferred, pull, push
 from meshkit_chaos.slo import Duration
+from unpacking import untar
 
 
 def made(results: Results) -> dict[str, bytes]:
@@ -67,8 +67,7 @@ def test_an_index_that_says_better_is_found_out(tmp_path: Path) -> None:
 
 def test_a_history_of_the_first_release_is_found_sound(tmp_path: Path) -> None:
     """It was made by that release. What plans tell since then makes no digest of them another one."""
-    with tarfile.open(Path(__file__).with_name("first-release.tar.gz")) as kept:
-        kept.extractall(tmp_path, filter="data")
+    untar(Path(__file__).with_name("first-release.tar.gz"), tmp_path)
     with opened(tmp_path / "chaos-history") as history:
         checked = verify(history)
         assert (checked.invocations, checked.documents, checked.problems) == (1, 4, ())

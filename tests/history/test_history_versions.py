@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import io
 import os
 import subprocess
 import sys
-import tarfile
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -24,6 +22,7 @@ from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.history.checking import verify
 from meshkit_chaos.history.places import open_place
 from meshkit_chaos.history.striking import windows_of
+from unpacking import untar
 
 pytestmark = pytest.mark.slow
 
@@ -40,8 +39,8 @@ def first(tmp_path_factory: pytest.TempPathFactory) -> Path:
     if packed.returncode != 0:
         pytest.skip(f"git has no {FIRST} here: the checkout is shallow, or there is none")
     folder = tmp_path_factory.mktemp("first")
-    with tarfile.open(fileobj=io.BytesIO(packed.stdout)) as files:
-        files.extractall(folder, filter="data")
+    (folder / "src.tar").write_bytes(packed.stdout)
+    untar(folder / "src.tar", folder)
     return folder / "src"
 
 
