@@ -15,7 +15,7 @@ from small_project import COMPOSE, TWO, chattering, deployed
 from meshkit_chaos import conformance as kit
 from meshkit_chaos.faults import CATALOGUE
 
-pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("engine"), pytest.mark.timeout(1800)]
+pytestmark = [pytest.mark.slow, pytest.mark.lab, pytest.mark.usefixtures("engine"), pytest.mark.timeout(1800)]
 ALL = os.environ.get("MESHKIT_CHAOS_COMPOSE") == "all"
 BUSY = COMPOSE.replace("sleep 9999 & wait", "while :; do seq 20000 >/dev/null; sleep 0.1; done")
 PARAMETERS = {

@@ -18,7 +18,7 @@ from small_project import SCENARIOS, staging, write_project
 from meshkit_chaos.clock import boot_id
 from meshkit_chaos.journal import events as ev
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]
+pytestmark = [pytest.mark.slow, pytest.mark.lab, pytest.mark.timeout(1800)]
 BLOWS = 30 if os.environ.get("MESHKIT_CHAOS_COMPOSE") == "all" else 6
 FAULTS = [(ev.FaultIntended, number, 0.4) for number in (1, 2, 3, 4, 5)] + [(ev.RevertIntended, 1, 2.0)]
 DEPLOYMENT = [

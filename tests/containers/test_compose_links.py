@@ -15,7 +15,7 @@ from meshkit_chaos.environments.kinds.compose.link_helpers import HELPER_LABEL
 from meshkit_chaos.faults import Kill, LinkPolicy, Start, Unshape
 from meshkit_chaos.slo import Ratio
 
-pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("engine")]
+pytestmark = [pytest.mark.slow, pytest.mark.lab, pytest.mark.usefixtures("engine")]
 CUT = LinkPolicy(cut=True)
 LIFT = Unshape(member="node-1", layer="trial")
 HARDENED = f"""

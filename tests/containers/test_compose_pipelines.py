@@ -15,7 +15,7 @@ from small_project import SCENARIOS, TWO, write_project
 from meshkit_chaos.campaign.results import read_results
 from meshkit_chaos.cli.app import run
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.lab]
 WORKFLOWS = [("schedule", "chaos-nightly"), ("workflow_dispatch", "chaos-on-demand")]
 
 

@@ -1,0 +1,24 @@
+"""What is quoted of a tool that fails."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+
+import pytest
+
+from meshkit_chaos.environments.tool_output import output_of
+from meshkit_chaos.errors import EnvironmentProblem
+
+
+@pytest.mark.parametrize(
+    ("said", "quoted"),
+    [
+        ("service:b:1 No such image\n Container a Created\nNo such image\n", "No such image"),
+        ("the token has expired\n\nlog in again\n", "the token has expired; log in again"),
+    ],
+)
+def test_its_complaint_is_told_once_and_its_output_never(said: str, quoted: str) -> None:
+    """Compose repeats its error among lines of progress; what a plugin prints is a credential."""
+    with pytest.raises(EnvironmentProblem, match=f"^it ended with status 3: {quoted}$"):
+        asyncio.run(output_of(("sh", "-c", "echo token; cat >&2; exit 3"), what="it", env=os.environ, given=said.encode()))
