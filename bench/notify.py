@@ -13,16 +13,18 @@ import itertools
 import os
 import sys
 import tempfile
+import threading
+import time
 from collections import Counter
+from collections.abc import Iterator
 from pathlib import Path
 
 TESTS = Path(__file__).parents[1] / "tests"
-sys.path[:0] = [str(TESTS / room) for room in ("deliver", "history", "pipelines", "run")]
+sys.path[:0] = [str(TESTS / room) for room in ("deliver", "history", "run")]
 
 import bucket_server  # noqa: E402  # the tests' folders come first
 from fake_github import FakeGitHub  # noqa: E402  # as above
 from fake_slack import FakeSlack  # noqa: E402  # as above
-from github_steps import children_of  # noqa: E402  # as above
 from pipeline_storm import CAUSES, ROUTES, TOKENS, Storm, prepare, unleash  # noqa: E402  # as above
 from postgres_server import server  # noqa: E402  # as above
 from served import served  # noqa: E402  # as above
@@ -49,33 +51,58 @@ def main() -> None:
         where = ("SQLite" if options.sqlite else "PostgreSQL") + (" and a bucket" if options.bucket else "")
         print(f"{len(outs)} pipelines of {len(CAUSES)} causes, {options.processes * options.threads} at a time, {where}")
         before = processor_seconds()
-        storm = unleash(location, folder, outs, processes=options.processes, threads=options.threads, artifacts=artifacts)
-        tell(storm, processor_seconds() - before)
+        with watched() as course:
+            storm = unleash(location, folder, outs, processes=options.processes, threads=options.threads, artifacts=artifacts)
+        tell(storm, processor_seconds() - before, course)
         print(f"tickets, messages        {len(tracker.issues)}, {len(chat.messages)}")
 
 
 def processor_seconds() -> Counter[str]:
     """Of the pipelines, which have ended, and of each server with all its processes."""
     spent = Counter(pipelines=os.times().children_user + os.times().children_system)
-    waiting = children_of(os.getpid())
-    while waiting:
-        pid = waiting.pop()
+    children: dict[int, list[tuple[int, str, int]]] = {}
+    for process in Path("/proc").glob("[0-9]*"):
         with contextlib.suppress(OSError):  # it ended meanwhile
-            name, _, fields = Path(f"/proc/{pid}/stat").read_text().partition("(")[2].rpartition(")")
-            spent[name] += sum(map(int, fields.split()[11:15])) / os.sysconf("SC_CLK_TCK")
-            waiting += children_of(pid)
+            name, _, rest = (process / "stat").read_text().partition("(")[2].rpartition(")")
+            fields = rest.split()
+            children.setdefault(int(fields[1]), []).append((int(process.name), name, sum(map(int, fields[11:15]))))
+    waiting = children.get(os.getpid(), [])
+    while waiting:
+        pid, name, ticks = waiting.pop()
+        spent[name] += ticks / os.sysconf("SC_CLK_TCK")
+        waiting += children.get(pid, [])
     return spent
 
 
-def tell(storm: Storm, processor: Counter[str]) -> None:
+@contextlib.contextmanager
+def watched() -> Iterator[dict[float, float]]:
+    """The processor seconds of all processes by the seconds since now, twice a second."""
+    begun, over, course = time.monotonic(), threading.Event(), {0.0: processor_seconds().total()}
+
+    def watch() -> None:
+        while not over.wait(0.5):
+            course[time.monotonic() - begun] = processor_seconds().total()
+
+    watcher = threading.Thread(target=watch)
+    watcher.start()
+    try:
+        yield course
+    finally:
+        over.set()
+        watcher.join()
+
+
+def tell(storm: Storm, processor: Counter[str], course: dict[float, float]) -> None:
     count, fifth = len(storm.ends), max(len(storm.ends) // 5, 1)
     marks = [0.0, *storm.ends[fifth - 1 :: fifth]]
     rates = ", ".join(f"{fifth / (end - begin):.1f}" for begin, end in itertools.pairwise(marks))
+    spent = [min((abs(at - mark), total) for at, total in course.items())[1] for mark in marks]
+    costs = ", ".join(f"{1000 * (end - begin) / fifth:.0f}" for begin, end in itertools.pairwise(spent))
     each = Counter({name: value / count for name, value in storm.spent.items()})
     shares = ", ".join(f"{name} {1000 * seconds / count:.0f}" for name, seconds in processor.items())
     print(f"pipelines a second       {count / storm.ends[-1]:.1f}   (by fifths: {rates})")
     print(f"last first message       {storm.last_s:.1f} s")
-    print(f"processor for each       {1000 * processor.total() / count:.0f} ms   ({shares})")
+    print(f"processor for each       {1000 * processor.total() / count:.0f} ms   ({shares}; by fifths: {costs})")
     print(f"statements for each      {each['statements']:.1f}, {each['locked_statements']:.1f} of them under the lock")
     print(f"under the lock           {1000 * each['locked_s']:.0f} ms, {1000 * each['locked_processor_s']:.1f} ms of processor")
 

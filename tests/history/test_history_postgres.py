@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from concurrent.futures import Future, ThreadPoolExecutor, wait
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -21,10 +22,12 @@ from meshkit_chaos.history import writing
 from meshkit_chaos.history.additions import ADDED
 from meshkit_chaos.history.changed import changed_since
 from meshkit_chaos.history.database import open_postgres
+from meshkit_chaos.history.index import derive
 from meshkit_chaos.history.marking import Mark
 from meshkit_chaos.history.model import Ask
 from meshkit_chaos.history.places import open_place
 from meshkit_chaos.history.pruning import carry_out
+from meshkit_chaos.history.reading import whole_invocation
 from meshkit_chaos.history.retention import Fate
 
 pytestmark = pytest.mark.slow
@@ -72,6 +75,31 @@ def test_both_databases_say_the_same(location: str, tmp_path: Path) -> None:
         assert [postgres.results(ask) for ask in asks] == [sqlite.results(ask) for ask in asks]
         assert postgres.known() == sqlite.known()
         assert postgres.invocations() == sqlite.invocations()
+
+
+def test_a_connection_that_the_server_just_ended_is_replaced(location: str) -> None:
+    """No error comes of it, although the connection answered a moment ago."""
+    with closing(open_postgres(location)) as database, closing(open_postgres(location)) as other:
+        with database.reading() as connection:
+            ended = connection.exec_driver_sql("SELECT pg_backend_pid()").scalar()
+        with other.reading() as connection:
+            assert connection.exec_driver_sql("SELECT pg_terminate_backend(%s, 60000)", (ended,)).scalar()
+        with database.reading() as connection:
+            assert connection.exec_driver_sql("SELECT pg_backend_pid()").scalar() != ended
+
+
+def test_any_text_and_number_is_written_as_it_is_or_not_at_all(location: str) -> None:
+    """Rows come back the same. A query without a snapshot does not make the next transaction commit by itself."""
+    state = derive(evidence_of())
+    odd = [structs.replace(one, title="\"\\u0000' %s :name\n\x01😀", owner="null", at=2**63 - 1) for one in state.scenarios]
+    with open_place(location, SystemClock()) as history:
+        with history.database.reading(snapshot=False) as connection:
+            assert writing.bundle_of(connection, state.invocation.invocation) is None
+        with history.database.writing() as connection:
+            writing.put(connection, state.invocation, odd, bundle="b")
+            assert whole_invocation(connection, state.invocation.invocation) == (state.invocation, tuple(odd))
+            connection.rollback()
+        assert history.invocations() == ()
 
 
 def test_two_hundred_writers(location: str, tmp_path: Path) -> None:

@@ -15,6 +15,7 @@ from meshkit_chaos.dashboard.cache.background_gate import YieldingReader
 from meshkit_chaos.dashboard.cache.query_cache import CachedReader
 from meshkit_chaos.history import asking, writing
 from meshkit_chaos.history.index import History
+from meshkit_chaos.history.lazy_reader import LazyReader
 from meshkit_chaos.history.memory import AsOf, MemoryHistory
 from meshkit_chaos.history.model import (
     Ask,
@@ -132,6 +133,8 @@ def test_answers_are_those_of_a_plain_filter(tmp_path: Path, monkeypatch: pytest
                 assert [(one.at, one.invocation) for one in found] == sorted(
                     ((one.at, one.invocation) for one in found), reverse=True
                 )
+            with history.database.reading() as connection:
+                assert list(map(LazyReader(connection).results, asks)) == list(map(history.results, asks))
             newest = plain(every, Ask(newest=1, invalidated=True))
             assert sorted(history.known(), key=key) == sorted((structs.replace(one, runs=()) for one in newest), key=key)
 

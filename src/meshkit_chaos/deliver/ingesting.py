@@ -16,10 +16,10 @@ from sqlalchemy.engine import Connection
 from meshkit_chaos.deliver.action import Action, Delivery
 from meshkit_chaos.deliver.deciding import night_thread
 from meshkit_chaos.deliver.outbox import REMEMBERED, Now, deciding, deliveries, enqueue
-from meshkit_chaos.history.database import database_ns
 from meshkit_chaos.history.index import Added, Derived, Documents, History, How, no_documents, put_state
+from meshkit_chaos.history.lazy_reader import LazyReader
 from meshkit_chaos.history.model import HistoryReader, PastInvocation, PastScenario
-from meshkit_chaos.history.reading import RememberingReader, whole_invocation
+from meshkit_chaos.history.reading import whole_invocation
 
 Decide = Callable[[HistoryReader, Sequence[Delivery], int], tuple[Action, ...]]
 """History, what was decided before, and now (wall-clock ns) → actions with reasons. The same again gives the same keys."""
@@ -44,17 +44,18 @@ class Decided:
 
 
 def decide_within(
-    connection: Connection, decide: Decide, *, about: PastInvocation | None = None, first: bool = False, now: Now = database_ns
+    connection: Connection, decide: Decide, *, about: PastInvocation | None = None, first: bool = False, now: Now | None = None
 ) -> Decided:
     """Decide and write what was decided, in a transaction that the caller holds.
 
-    ``first``: the invocation is new to history, so no replaced message needs to be searched for it.
+    ``first``: the invocation is new to history, so no replaced message needs to be searched for it. ``now``: another clock
+    than the database's.
     """
     name, night = (about.invocation, night_thread(about)) if about else ("", "")
-    deciding(connection)
-    instant = now(connection)
+    locked_at = deciding(connection)
+    instant = now(connection) if now else locked_at
     before = deliveries(connection, since=instant - REMEMBERED.ns, about="" if first else name, night=night)
-    actions = decide(RememberingReader(connection), before, instant)
+    actions = decide(LazyReader(connection), before, instant)
     new = frozenset(enqueue(connection, actions))
     return Decided(
         new=tuple(one for one in actions if one.key in new),

@@ -19,7 +19,7 @@ from sqlalchemy.engine import Connection
 
 from meshkit_chaos.deliver.action import DROPPED, OPEN, Action, Delivery, Receipt, State
 from meshkit_chaos.errors import HistoryProblem, UsageError
-from meshkit_chaos.history import sql, writing
+from meshkit_chaos.history import batched, sql, writing
 from meshkit_chaos.history import tables as t
 from meshkit_chaos.history.asking import batches
 from meshkit_chaos.history.database import Database, database_ns
@@ -63,9 +63,9 @@ class OutboxRow(Struct, frozen=True, kw_only=True):
                 return True
 
 
-def deciding(connection: Connection) -> None:
-    """Let nobody else decide until the transaction ends."""
-    writing.hold_outbox(connection)
+def deciding(connection: Connection) -> int:
+    """Let nobody else decide until the transaction ends. Gives the database's time when it is our turn."""
+    return writing.hold_outbox(connection)
 
 
 def deliveries(
@@ -101,7 +101,7 @@ def enqueue(connection: Connection, actions: Iterable[Action]) -> tuple[str, ...
         return ()
     # what is superseded has a later row behind it, so the index of states finds the last one
     last = sql.execute(connection, "SELECT max(position) FROM outbox WHERE state IN :standing", standing=_STANDING).scalar()
-    sql.insert(connection, t.outbox, [_row(one, position) for position, one in enumerate(new.values(), (last or 0) + 1)])
+    batched.insert(connection, {t.outbox: [_row(one, place) for place, one in enumerate(new.values(), (last or 0) + 1)]})
     for action in new.values():
         if action.replaces:
             sql.execute(connection, _SUPERSEDE, keys=action.replaces, at=action.at, said=f"said by {action.key}")
@@ -174,13 +174,13 @@ class Outbox:
         """Rows, in the order of deciding; of these states and keys, where any are given."""
         query = "SELECT * FROM outbox WHERE state IN :states"
         query += " AND key IN :keys" if keys else ""
-        with self.database.reading() as connection:
+        with self.database.reading(snapshot=False) as connection:
             rows = sql.rows(connection, query, states=states or get_args(State), keys=keys)
         return tuple(map(_entry, sorted(rows, key=_ORDER)))
 
     def instant(self) -> int:
         """Now, by the clock that counts."""
-        with self.database.reading() as connection:
+        with self.database.reading(snapshot=False) as connection:
             return self.now(connection)
 
     def resolve(self, key: str, how: How, *, by: str, reference: str = "") -> None:

@@ -18,8 +18,10 @@ from sqlalchemy import event
 from sqlalchemy.engine import URL, Connection, Engine
 from sqlalchemy.exc import DBAPIError, OperationalError, SQLAlchemyError
 
+from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.errors import HistoryProblem
 from meshkit_chaos.history import additions
+from meshkit_chaos.history.liveness import replace_dead_connections
 from meshkit_chaos.history.noting import note_changes
 from meshkit_chaos.history.outage import NO_RETRY, HistoryAway, Retry
 from meshkit_chaos.history.tables import HEAD, metadata
@@ -30,7 +32,7 @@ _MIGRATION_LOCK: Final = 0x6D65_7368
 """Any number will do, as long as every version of this program takes the same."""
 
 
-_NOW: Final = {
+NOW: Final = {
     "sqlite": "SELECT CAST((julianday('now') - 2440587.5) * 86400000.0 AS INTEGER) * 1000000",
     "postgresql": "SELECT CAST(extract(epoch FROM clock_timestamp()) * 1000 AS BIGINT) * 1000000",
 }
@@ -83,9 +85,10 @@ class Database:
         event.listen(self._engine, "connect", _refuse_writes_in_sqlite if self.is_sqlite else _refuse_writes_in_postgres)
 
     @contextlib.contextmanager
-    def reading(self) -> Iterator[Connection]:
-        """One consistent view, whatever others write meanwhile."""
-        options = {} if self.is_sqlite else {"isolation_level": "REPEATABLE READ"}
+    def reading(self, *, snapshot: bool = True) -> Iterator[Connection]:
+        """One consistent view, whatever others write meanwhile. A single query needs no ``snapshot``, which saves two trips."""
+        level = "REPEATABLE READ" if snapshot or self._only_read else "AUTOCOMMIT"
+        options = {} if self.is_sqlite else {"isolation_level": level}
         with self._told(), self._engine.connect().execution_options(**options) as connection, connection.begin():
             yield connection
 
@@ -160,7 +163,7 @@ class Database:
 
 def database_ns(connection: Connection) -> int:
     """Wall-clock ns as the database counts them: the same for every machine that asks it."""
-    return int(connection.exec_driver_sql(_NOW[connection.dialect.name]).scalar_one())
+    return int(connection.exec_driver_sql(NOW[connection.dialect.name]).scalar_one())
 
 
 def open_sqlite(path: Path) -> Database:
@@ -184,7 +187,8 @@ def open_postgres(url: str, *, retry: Retry = NO_RETRY) -> Database:
         where = sa.make_url(url).set(drivername="postgresql+psycopg")
     except (SQLAlchemyError, ValueError) as error:
         raise HistoryProblem("the URL of the history cannot be read", hint="such as postgresql://host/database") from error
-    engine = sa.create_engine(where, isolation_level="READ COMMITTED", pool_pre_ping=True, use_native_hstore=False)
+    engine = sa.create_engine(where, isolation_level="READ COMMITTED", use_native_hstore=False)
+    replace_dead_connections(engine, SystemClock())
     return _opened(engine, name=where.render_as_string(hide_password=True).replace("+psycopg", "", 1), retry=retry)
 
 
@@ -218,7 +222,7 @@ def _begin_sqlite(connection: Connection) -> None:
 
 
 def _migrate(database: Database) -> None:
-    with database.reading() as connection:
+    with database.reading(snapshot=False) as connection:
         found = _version(connection)
         lacking = found == HEAD and additions.missing(connection)
     if found != HEAD:

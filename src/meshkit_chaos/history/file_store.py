@@ -93,21 +93,26 @@ class FolderStore:
         return data
 
     def add(self, files: Mapping[str, bytes]) -> int:
-        return sum(self._add(name, data) for name, data in sorted(files.items()))
+        added = [name for name, data in sorted(files.items()) if self._add(name, data)]
+        for folder in {name.rpartition("/")[0] for name in added}:  # at the end, where one write to the disk serves them all
+            try:
+                _sync(self._folder / folder)
+            except OSError as error:
+                raise self._problem("written", error, folder) from error
+        return len(added)
 
     def _add(self, name: str, data: bytes) -> bool:
         path = self._path(name)
+        if os.path.lexists(path):
+            return False
         temporary = path.with_name(f".{path.name}.{secrets.token_hex(6)}")
         try:
-            if path.exists():
-                return False
             path.parent.mkdir(parents=True, exist_ok=True)
             with temporary.open("xb") as file:
                 file.write(data)
                 file.flush()
                 os.fsync(file.fileno())
             os.link(temporary, path)
-            _sync(path.parent)
         except FileExistsError:
             return False
         except OSError as error:

@@ -114,16 +114,14 @@ class History(IndexReader):
         return self.database.retry(self._take, read_bundle(name, data, documents), by_hand=False, within=nothing_else)
 
     def _take(self, state: Derived, *, by_hand: bool, within: Within) -> Added:
-        with self.database.reading() as connection:
+        with self.database.reading(snapshot=False) as connection:
             how = self._how(connection, state, by_hand=by_hand)
         if how == "pruned":
             return Added(invocation=state.invocation.invocation, how=how, bundle=state.bundle)
         files = {state.bundle: state.data, **{blob_name(data): data for data in state.documents.values()}}
         self.store.add(files)
         with self.database.writing() as connection:
-            writing.share_files(connection)
-            writing.share_marks(connection)
-            writing.lock(connection, state.invocation.invocation)
+            writing.hold_invocation(connection, state.invocation.invocation)
             how = self._how(connection, state, by_hand=by_hand)
             if by_hand:
                 writing.unprune(connection, state.invocation.invocation)
@@ -217,9 +215,8 @@ def read_bundle(name: str, data: bytes, documents: Documents = no_documents) -> 
 
 def put_state(connection: Connection, state: Derived) -> None:
     """Write everything that follows from one state of an invocation into the index."""
-    writing.put(connection, state.invocation, state.scenarios, bundle=state.bundle)
-    blobs = {name: (digest(data), len(data)) for name, data in state.documents.items()}
-    writing.put_documents(connection, state.invocation.invocation, blobs)
+    documents = {name: (digest(data), len(data)) for name, data in state.documents.items()}
+    writing.put(connection, state.invocation, state.scenarios, bundle=state.bundle, documents=documents)
 
 
 def _refuse_impossible(invocation: PastInvocation, scenarios: tuple[PastScenario, ...]) -> None:

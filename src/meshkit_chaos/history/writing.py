@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
+from types import MappingProxyType
 from typing import Final
 
 import sqlalchemy as sa
@@ -13,9 +14,10 @@ from msgspec import structs
 from sqlalchemy.engine import Connection
 
 from meshkit_chaos.errors import HistoryProblem
-from meshkit_chaos.history import additions, sql
+from meshkit_chaos.history import additions, batched, sql
 from meshkit_chaos.history import tables as t
 from meshkit_chaos.history.asking import batches
+from meshkit_chaos.history.database import NOW
 from meshkit_chaos.history.deliveries import DeliveryRecord, delivery_of
 from meshkit_chaos.history.marking import Mark
 from meshkit_chaos.history.model import PastInvocation, PastScenario
@@ -39,9 +41,18 @@ def share_files(connection: Connection) -> None:
     _share(connection, _FILES)
 
 
-def hold_outbox(connection: Connection) -> None:
-    """Let nobody else add to the outbox until the transaction ends."""
-    lock(connection, "outbox")
+def hold_invocation(connection: Connection, invocation: str) -> None:
+    """``share_files``, ``share_marks`` and the invocation's ``lock``, in this order and in one trip."""
+    if connection.dialect.name == "postgresql":
+        locks = """SELECT pg_advisory_xact_lock_shared(hashtextextended(:files, 0)),
+            pg_advisory_xact_lock_shared(hashtextextended(:marks, 0)), pg_advisory_xact_lock(hashtextextended(:name, 0))"""
+        sql.execute(connection, locks, files=_FILES, marks=_MARKS, name=invocation)
+
+
+def hold_outbox(connection: Connection) -> int:
+    """Let nobody else add to the outbox until the transaction ends. Gives the database's time at which that began."""
+    locked = " FROM pg_advisory_xact_lock(hashtextextended(:what, 0))" if connection.dialect.name == "postgresql" else ""
+    return int(sql.execute(connection, NOW[connection.dialect.name] + locked, what="outbox").scalar_one())
 
 
 def own_files(connection: Connection) -> None:
@@ -75,32 +86,46 @@ def was_pruned(connection: Connection, invocation: str) -> bool:
     return sql.execute(connection, "SELECT at FROM pruned WHERE invocation = :name", name=invocation).scalar() is not None
 
 
-def put(connection: Connection, invocation: PastInvocation, scenarios: Sequence[PastScenario], *, bundle: str) -> None:
-    """Write an invocation, in place of what was known of it. Raises HistoryProblem where a run belongs to another one."""
+def put(
+    connection: Connection,
+    invocation: PastInvocation,
+    scenarios: Sequence[PastScenario],
+    *,
+    bundle: str,
+    documents: Mapping[str, tuple[str, int]] = MappingProxyType({}),
+) -> None:
+    """Write an invocation, in place of what was known of it. ``documents``: the digest and the size of each, by its name.
+
+    Raises HistoryProblem where a run belongs to another invocation.
+    """
     name, runs = invocation.invocation, [run for one in scenarios for run in one.runs]
     drop(connection, name)
     _refuse_foreign(connection, [run.run for run in runs])
-    sql.insert(connection, t.invocations, [invocation_row(invocation, bundle=bundle)])
-    pairs = [{"invocation": name, "key": key, "value": value} for key, value in invocation.subject.items()]
-    sql.insert(connection, t.subjects, pairs)
-    sql.insert(connection, t.results, [result_row(one, position=position) for position, one in enumerate(scenarios)])
+    rows: batched.Rows = {
+        t.invocations: [invocation_row(invocation, bundle=bundle)],
+        t.subjects: [{"invocation": name, "key": key, "value": value} for key, value in invocation.subject.items()],
+        t.artifacts: [{"invocation": name, "name": key, "digest": of, "size": size} for key, (of, size) in documents.items()],
+        t.results: [result_row(one, position=position) for position, one in enumerate(scenarios)],
+    }
+    batched.insert(connection, rows | _added_rows(connection, name, scenarios))
     numbered = sql.rows(connection, "SELECT scenario, result FROM results WHERE invocation = :name", name=name)
     result = {row["scenario"]: row["result"] for row in numbered}
-    sql.insert(connection, t.runs, [run_row(run, result=result[one.scenario]) for one in scenarios for run in one.runs])
-    sql.insert(connection, t.objectives, [row for run in runs for row in objective_rows(run)])
-    _put_added(connection, name, scenarios)
+    rows = {
+        t.runs: [run_row(run, result=result[one.scenario]) for one in scenarios for run in one.runs],
+        t.objectives: [row for run in runs for row in objective_rows(run)],
+    }
+    batched.insert(connection, rows)
     apply_marks(connection, [run.run for run in runs])
 
 
-def _put_added(connection: Connection, invocation: str, scenarios: Sequence[PastScenario]) -> None:
+def _added_rows(connection: Connection, invocation: str, scenarios: Sequence[PastScenario]) -> batched.Rows:
     """What older versions do not know of."""
-    if additions.writable(connection, t.former_names):
-        names = [{"invocation": invocation, "scenario": one.scenario, "was": one.was} for one in scenarios if one.was]
-        sql.insert(connection, t.former_names, names)
-    if additions.writable(connection, t.strikes):
-        runs = [run for one in scenarios for run in one.runs if run.moment is not None]
-        struck = [{"run": run.run, "invocation": invocation, "moment": run.moment, "spread": run.spread} for run in runs]
-        sql.insert(connection, t.strikes, struck)
+    struck = [run for one in scenarios for run in one.runs if run.moment is not None]
+    rows: batched.Rows = {
+        t.former_names: [{"invocation": invocation, "scenario": one.scenario, "was": one.was} for one in scenarios if one.was],
+        t.strikes: [{"run": run.run, "invocation": invocation, "moment": run.moment, "spread": run.spread} for run in struck],
+    }
+    return {table: new for table, new in rows.items() if new and additions.writable(connection, table)}
 
 
 def _refuse_foreign(connection: Connection, runs: Collection[str]) -> None:
@@ -118,18 +143,10 @@ def _delete(connection: Connection, table: sa.Table, invocation: str) -> bool:
     return sql.execute(connection, statement, name=invocation).rowcount > 0
 
 
-def put_documents(connection: Connection, invocation: str, blobs: Mapping[str, tuple[str, int]]) -> None:
-    """Of an invocation that was just ``put``. ``blobs``: digest and size by the name of the document."""
-    rows = [{"invocation": invocation, "name": name, "digest": of, "size": size} for name, (of, size) in blobs.items()]
-    sql.insert(connection, t.artifacts, rows)
-
-
 def drop(connection: Connection, invocation: str) -> None:
     """Forget an invocation with all that hangs on it."""
-    for table in _BESIDES:
-        if additions.writable(connection, table):
-            _delete(connection, table, invocation)
-    _delete(connection, t.invocations, invocation)
+    tables = [*(table for table in _BESIDES if additions.writable(connection, table)), t.invocations]
+    batched.delete(connection, tables, invocation=invocation)
 
 
 def drop_left_over(connection: Connection) -> None:

@@ -6,6 +6,8 @@ with text at its own size. Colours and strokes come from the page's style sheet 
 
 from __future__ import annotations
 
+from functools import lru_cache
+
 from markupsafe import Markup, escape
 
 from meshkit_chaos.report.escape import visible
@@ -13,13 +15,14 @@ from meshkit_chaos.report.escape import visible
 
 def element(tag: str, *children: Markup | str, **attributes: object) -> Markup:
     """One element. ``class_`` stands for class and ``_`` in names for a hyphen; text children are escaped."""
-    parts = [
-        f' {name.rstrip("_").replace("_", "-")}="{escape(visible(_plain(value)))}"'
-        for name, value in attributes.items()
-        if value is not None
-    ]
+    parts = [_attribute(name, _plain(value)) for name, value in attributes.items() if value is not None]
     inside = "".join(child if isinstance(child, Markup) else escape(visible(child)) for child in children)
     return Markup(f"<{tag}{''.join(parts)}>{inside}</{tag}>")  # noqa: S704  # every part was escaped above
+
+
+@lru_cache(maxsize=512)  # the same classes and places come again and again
+def _attribute(name: str, value: str) -> str:
+    return f' {name.rstrip("_").replace("_", "-")}="{escape(visible(value))}"'
 
 
 def _plain(value: object) -> str:

@@ -1,0 +1,66 @@
+"""History for one decision, which is made while everybody else waits for the outbox.
+
+A decision looks at the verdicts of many earlier results, but at their runs only when it writes a message. So runs are read when
+the first of them is looked at, and each once. Results from here are good until the transaction ends.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Any
+
+from msgspec import structs
+from sqlalchemy.engine import Connection
+
+from meshkit_chaos.history.asking import asked, whole
+from meshkit_chaos.history.model import Ask, PastRun, PastScenario
+from meshkit_chaos.history.reading import IndexReader, Underway
+from meshkit_chaos.history.rows import Row, scenario_of
+
+
+class LazyReader(IndexReader):
+    """Reads inside a transaction that the caller holds."""
+
+    def __init__(self, connection: Connection) -> None:
+        super().__init__(Underway(connection))
+        self._connection = connection
+        self._results: dict[int, PastScenario] = {}
+        self._runs: dict[int, tuple[PastRun, ...]] = {}
+        self._unread: dict[int, Row] = {}
+
+    def results(self, ask: Ask) -> tuple[PastScenario, ...]:
+        return tuple(map(self._result, asked(self._connection, ask)))
+
+    def _result(self, row: Row) -> PastScenario:
+        result = row["result"]
+        if result not in self._results:
+            self._unread[result] = row
+            self._results[result] = structs.replace(scenario_of(row, ()), runs=_LazyRuns(partial(self._runs_of, result)))
+        return self._results[result]
+
+    def _runs_of(self, result: int) -> tuple[PastRun, ...]:
+        if result in self._unread:
+            read = whole(self._connection, list(self._unread.values()))
+            self._runs.update(zip(self._unread, (one.runs for one in read), strict=True))
+            self._unread.clear()
+        return self._runs[result]
+
+
+class _LazyRuns(Sequence[PastRun]):
+    """Stands in for the tuple that ``read`` gives."""
+
+    def __init__(self, read: Callable[[], tuple[PastRun, ...]]) -> None:
+        self._read = read
+
+    def __getitem__(self, index: Any) -> Any:
+        return self._read()[index]
+
+    def __len__(self) -> int:
+        return len(self._read())
+
+    def __eq__(self, other: object) -> bool:
+        return self._read() == other
+
+    def __hash__(self) -> int:
+        return hash(self._read())
