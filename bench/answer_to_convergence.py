@@ -22,7 +22,8 @@ from bisect import bisect_right
 from collections.abc import Callable, Iterator, Sequence
 from itertools import pairwise
 from pathlib import Path
-from typing import Final
+from types import GenericAlias
+from typing import Any, Final
 
 AIM_S: Final = 1.0
 AIM_MB: Final = 300
@@ -168,6 +169,22 @@ def plain(url: str) -> None:
     said("read", start)
 
 
+def floor(url: str) -> None:
+    """Only the answer's numbers, by the fastest decoder that we have: nothing is checked, and nothing is kept."""
+    from urllib.request import urlopen  # noqa: PLC0415
+
+    import msgspec  # noqa: PLC0415
+
+    series = msgspec.defstruct("Series", [("values", msgspec.Raw)])
+    data = msgspec.defstruct("Data", [("result", GenericAlias(list, series))])
+    envelope: Any = msgspec.defstruct("Envelope", [("data", data)])
+    start = begun()
+    with urlopen(f"{url}/api/v1/query") as answer:
+        for one in msgspec.json.decode(answer.read(), type=envelope).data.result:
+            msgspec.json.decode(b"[%b]" % bytes(one.values).translate(None, b'[]"'), type=list[float])
+    said("read", start)
+
+
 def client_python(folder: Path, given: str) -> tuple[str, str]:
     """An interpreter with the client, or why there is none."""
     if given:
@@ -211,7 +228,7 @@ async def table(series: int, samples: int, *, limit: float, python: str) -> None
         theirs, why = client_python(Path(name), python)
         async with serving(handle) as url:
             took: dict[str, float] = {}
-            for title in ("json", "slices", "whole"):
+            for title in ("json", "floor", "slices", "whole"):
                 took[title] = await way(title, [*here, "--way", title, "--url", url])
             if theirs:
                 took["client"] = await way("api-client", [theirs, "-c", THEIRS, str(Path(__file__).parent), url])
@@ -230,6 +247,7 @@ def main() -> None:
     ways: dict[str, Callable[[], object]] = {
         "": lambda: asyncio.run(table(given.series, given.samples, limit=given.limit, python=given.python)),
         "json": lambda: plain(given.url),
+        "floor": lambda: floor(given.url),
         "slices": lambda: asyncio.run(ours(given.url, given.samples, sliced=True, limit=given.limit)),
         "whole": lambda: asyncio.run(ours(given.url, given.samples, sliced=False, limit=given.limit)),
     }

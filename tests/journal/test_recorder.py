@@ -173,8 +173,8 @@ def test_rows_give_what_single_samples_give(rounds: list[tuple[dict[str, list[tu
                 time += step
                 rows.append(Row(time, headers.of(tuple(sorted(several))), [float(time)] * len(several)))
             timed[member] = Timed(rows, tick - 1)
-        for member in sorted(present.keys() | timed.keys()):
-            found = timed.get(member, Timed((), tick))
+        for member in sorted(timed):
+            found = timed[member]
             gone = present.get(member, set()) - {one for one, _, _ in found.samples}
             ends = [(labels, max(found.at, plain[labels][-1][0] + 1), STALE) for labels in gone]
             for labels, at_, value in (*found.samples, *ends):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import struct
+from array import array
 
 import msgspec
 import pytest
@@ -15,7 +16,9 @@ from meshkit_chaos.measure.source import UNREADABLE, RawSeries, SourceWindow
 
 MS = 10**6
 ALL = SourceWindow(start=0, end=10**19)
-VALUES = st.floats().map(repr) | st.sampled_from(["+Inf", "-Inf", "NaN", "-0", "0", "1e3", "1_0", " 1", "", "1,2", '"', "],["])
+VALUES = st.floats().map(repr) | st.sampled_from(
+    ["+Inf", "-Inf", "NaN", "-0", "-0e0", "-0.00", "-1e-999", "0", "1e3", "1_0", " 1", "", "1,2", '"', "],["]
+)
 STAMPS = st.integers(0, 2**41).map(lambda ms: f"{ms / 1000:.3f}") | st.integers(0, 2**31).map(str)
 PIECES = st.sampled_from(["[[", '"]]', '"],[', ',"', ",", "[", "]", '"', " ", "1", "2.5", "-0", "\\u0031", '\\"'])
 
@@ -73,8 +76,12 @@ def test_the_window_cuts_and_series_without_samples_in_it_are_left_out() -> None
         ({"a": "3"}, [[1, "9"], [2, "8"], [3, "7"], [4, "6"]]),
     )
     first, second = read_matrix(data, SourceWindow(start=1000 * MS, end=3000 * MS))
-    assert (first.labels, first.times, repr(first.values)) == ((("a", "1"), ("b", "2")), (2000 * MS, 3000 * MS), "(2.0, nan)")
-    assert second == RawSeries((("a", "3"),), (2000 * MS, 3000 * MS), (8, 7))
+    assert (first.labels, first.times, repr(tuple(first.values))) == (
+        (("a", "1"), ("b", "2")),
+        (2000 * MS, 3000 * MS),
+        "(2.0, nan)",
+    )
+    assert second == RawSeries((("a", "3"),), (2000 * MS, 3000 * MS), array("d", [8, 7]))
 
 
 def test_series_that_were_scraped_together_share_their_instants() -> None:

@@ -13,6 +13,7 @@ import pytest
 from metric_servers import HOW_TO_INSTALL, Kind, is_installed, members, scraping, until_ready
 from metric_source import Witness
 
+from meshkit_chaos.journal.rows import Timed
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.measure.connecting import Connection
@@ -89,7 +90,9 @@ def check(witness: Witness, served: list[tuple[int, int]], *, least: int) -> Non
         assert not round_.doubt
         error = round_.end - round_.tick
         for number in range(3):
-            for up in [time for labels, time, _ in samples[f"m{number}"].samples if ("__name__", "up") in labels]:
+            for up in [
+                time for labels, time, _ in samples.get(f"m{number}", Timed((), 0)).samples if ("__name__", "up") in labels
+            ]:
                 near = min((at for who, at in served if who == number), key=lambda at: abs(at - up))
                 assert -error <= near - up <= error + 50 * MS, "a member was asked when its sample says so"
                 asked[number] += 1

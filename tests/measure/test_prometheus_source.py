@@ -34,7 +34,10 @@ def test_each_scrape_makes_a_round_at_its_true_time(loop: VirtualLoop) -> None:
         assert not round_.failed
         assert not round_.doubt
         up = [
-            (member, time) for member in PHASES for labels, time, _ in samples[member].samples if ("__name__", "up") in labels
+            (member, time)
+            for member, timed in samples.items()
+            for labels, time, _ in timed.samples
+            if ("__name__", "up") in labels
         ]
         assert up
         for member, time in up:

@@ -56,7 +56,7 @@ class Counters:
         """The span that ends with a round; None for the first one."""
         later = _look(storage, self._evaluator, a_round, facts.windows)
         if self._attendance is not None:
-            later = replace(later, lack=self._attendance.lack(storage, a_round, later.held, facts))
+            later = replace(later, lack=self._attendance.lack(storage, a_round, facts))
         span = None if self._earlier is None else _span(self._earlier, later, self._last, facts.windows)
         self._last.update({labels: (value, a_round.start) for labels, value in later.values.items()})
         self._earlier = later

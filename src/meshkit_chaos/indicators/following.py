@@ -129,8 +129,8 @@ class _Looking:
         return None if span is None else replace(_classified(span, self._indicator.band), start=before)
 
     def _state(self, storage: Storage, a_round: Round, facts: Facts) -> IndicatorPoint:
-        held = held_during(facts.windows, a_round.start, a_round.end)
-        lack = self._attendance.lack(storage, a_round, held, facts) if self._attendance is not None else ""
+        held = held_during(facts.windows, a_round.start, a_round.end) if a_round.failed else frozenset()
+        lack = self._attendance.lack(storage, a_round, facts) if self._attendance is not None else ""
         if reason := silence(a_round, held) or lack:
             return unknown(a_round, reason)
         value = self._evaluator.number(storage, a_round.tick, skip_nan=self._indicator.missing == "skip")

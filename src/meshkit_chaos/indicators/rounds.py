@@ -53,7 +53,7 @@ class Attendance:
         self._evaluator, self._unbroken = evaluator, unbroken
         self._expected: set[Export] = set()
 
-    def lack(self, storage: Storage, a_round: Round, held: frozenset[str], facts: Facts) -> str:
+    def lack(self, storage: Storage, a_round: Round, facts: Facts) -> str:
         """What is not there in this round and should be, in a sentence; empty where nothing is."""
         begun, ended = facts.baseline
         if self._unbroken or a_round.start < begun or a_round.doubt:
@@ -63,5 +63,6 @@ class Attendance:
             self._expected |= now
         if self._expected <= now:
             return ""
+        held = held_during(facts.windows, a_round.start, a_round.end)
         restarted = restarted_during(facts.windows, ended, a_round.end)
         return self._evaluator.inputs.gone(self._expected, now, held=held | a_round.failed.keys(), restarted=restarted)

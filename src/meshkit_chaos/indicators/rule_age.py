@@ -24,7 +24,7 @@ class RuleAge:
     """Of one query, asked once for each round, oldest first. Whoever scrapes by themselves has no rules."""
 
     def __init__(self, query: Query, source: str) -> None:
-        self._selections = [Selection(selector) for selector in query.selectors if selector.range_ns is None]
+        self._selections = [Selection(one, only=_is_of_rule) for one in query.selectors if one.range_ns is None]
         self._source = source
         self._longest = 0.0
         self._seen = -(2**63)
@@ -34,7 +34,7 @@ class RuleAge:
         every = facts.server_every(self._source)
         if every is None:
             return a_round.start
-        found = [series for selection in self._selections for labels, series in selection.of(storage) if _is_of_rule(labels)]
+        found = [series for selection in self._selections for _, series in selection.of(storage)]
         if not found:
             return a_round.start
         longest = self._longest_scrape(storage, a_round.tick)

@@ -13,7 +13,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
 from meshkit_chaos.journal.blocks import Block
-from meshkit_chaos.journal.rows import MOST_HEADERS, UNCHANGED, Header, Headers, Row, Timed
+from meshkit_chaos.journal.rows import MOST_HEADERS, Header, Headers, Row, Timed
 from meshkit_chaos.journal.samples import Round, Samples
 from meshkit_chaos.promql.series import STALE, Labels, Series, label
 
@@ -72,7 +72,7 @@ class _Columns:
             raise ValueError(f"a row of {len(values)} values stands under a header of {len(self.series)} series")
         if self._newest is not None and time > self._newest:
             self._times.append(time)
-            self._values.fromlist(list(values))  # `extend` would grow the array value by value
+            self._values.extend(values)
         else:
             self.end()
             for one, value in zip(self.series, values, strict=True):
@@ -106,48 +106,49 @@ class Recorder:
         self._unflushed: list[Round] = []
         self._touched: dict[GrowingSeries, None] = {}
         self._touched_columns: set[_Columns] = set()
-        self._unsettled: set[_Columns] = set()
+        self._unsettled: dict[Header, _Columns] = {}
 
     def add(self, round_: Round, samples: MemberSamples) -> None:
         """Record one round. Samples of a failed member may only be what is said *about* it (``up`` 0)."""
         tick = round_.tick
-        timed = {}
+        timed = dict.fromkeys(self._present.get(round_.source, ()), Timed((), tick))
         for member, several in samples.items():
             header = self._headers.of(tuple(labels for labels, _ in several))
-            timed[member] = Timed([Row(tick, header, [value for _, value in several])], tick)
+            timed[member] = Timed([Row(tick, header, array("d", [value for _, value in several]))], tick)
         self.add_timed(round_, timed)
 
     def add_timed(self, round_: Round, samples: Mapping[str, Timed]) -> None:
-        """Record one round whose samples have instants of their own, all after those of the round before."""
+        """Record one round whose samples have instants of their own, all after those of the round before.
+
+        A member that is not named was not scraped anew: it has what it had.
+        """
         past = self._rounds.setdefault(round_.source, [])
         if past and round_.tick <= past[-1].tick:
             raise ValueError(f"{round_.source!r} had a round at {past[-1].tick}; one at {round_.tick} cannot follow")
         present = self._present.setdefault(round_.source, {})
-        nothing = Timed((), round_.tick)
-        for member in sorted(present.keys() | samples.keys()):
-            given = samples.get(member, nothing)
-            if given is UNCHANGED:
-                continue
-            before, found = present.get(member, ()), self._add_rows(given.rows)
-            now = present[member] = found if given.present is None else given.present
-            if now != before or (found != now and not set(found).issubset(now)):
-                self._mark_gone([*before, *found], now, given.at)
+        for member in sorted(samples):
+            given = samples[member]
+            before, now = present.get(member, ()), given.present
+            if now is None:
+                now = tuple(row.header for row in given.rows)
+            changed = now != before
+            for row in given.rows:
+                columns = self._unsettled.get(row.header) or self._opened(row.header)
+                columns.append(row)
+                changed = changed or row.header not in now
+            if changed:
+                present[member] = now
+                self._mark_gone([*before, *(row.header for row in given.rows)], now, given.at)
         past.append(round_)
         self._unflushed.append(round_)
 
-    def _add_rows(self, rows: Sequence[Row]) -> tuple[Header, ...]:
-        """Append rows; gives their headers."""
-        headers = []
-        for row in rows:
-            header = row.header
-            headers.append(header)
-            columns = self._columns.get(header) or self._learnt(header)
-            columns.append(row)
-            self._unsettled.add(columns)
-            if columns not in self._touched_columns:
-                self._touched_columns.add(columns)
-                self._touched.update(dict.fromkeys(columns.series))
-        return tuple(headers)
+    def _opened(self, header: Header) -> _Columns:
+        """The columns of a header, noted as about to grow."""
+        columns = self._unsettled[header] = self._columns.get(header) or self._learnt(header)
+        if columns not in self._touched_columns:
+            self._touched_columns.add(columns)
+            self._touched.update(dict.fromkeys(columns.series))
+        return columns
 
     def _learnt(self, header: Header) -> _Columns:
         if len(self._columns) >= MOST_HEADERS:
@@ -175,7 +176,7 @@ class Recorder:
                 self._touched[series] = None
 
     def _settle(self) -> None:
-        for columns in self._unsettled:
+        for columns in self._unsettled.values():
             columns.settle()
         self._unsettled.clear()
 

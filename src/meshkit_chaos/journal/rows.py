@@ -7,8 +7,9 @@ headers are compared by identity, which costs nothing however many labels there 
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
-from itertools import groupby
+from array import array
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from itertools import count, groupby
 from typing import Final
 
 from msgspec import Struct
@@ -42,6 +43,15 @@ class Row(Struct, frozen=True, gc=False):
     values: Sequence[float]
 
 
+def rows_of(header: Header, times: Sequence[int], columns: Collection[Sequence[float]]) -> list[Row]:
+    """Series with the same instants as rows. Values are copied from array to array, and never become objects."""
+    width = len(columns)
+    table = array("d", [0]) * (width * len(times))
+    for place, column in enumerate(columns):
+        table[place::width] = column if isinstance(column, array) else array("d", column)
+    return [Row(time, header, table[first : first + width]) for time, first in zip(times, count(0, width))]
+
+
 class Timed(Struct, frozen=True, gc=False):
     """What a member gave in one round: rows in the order of their instants, no two of one series at the same one.
 
@@ -70,9 +80,6 @@ class Timed(Struct, frozen=True, gc=False):
             for labels, value in zip(row.header.labels, row.values, strict=True):
                 yield labels, row.time, value
 
-
-UNCHANGED: Final = Timed((), 0)
-"""Of a member that was not scraped anew: it has what it had."""
 
 MOST_HEADERS: Final = 4_096
 """So many are remembered; a mesh whose series come and go for ever must not fill the memory."""

@@ -32,11 +32,12 @@ def depends(strikes: Sequence[tuple[int, int]], *, window: int) -> bool:
         return False
     moments = [moment for moment, _ in strikes]
     ranks = _ranks([time for _, time in strikes])
-    orders = tuple(_orders(moments, window))
-    seen = _roughness(ranks, orders)
+    orders = [itemgetter(order[-1], *order) for order in dict.fromkeys(_orders(moments, window))]
+    seen = min(_roughness(order(ranks)) for order in orders)
     allowed = int(ERROR * (_SHUFFLES + 1)) - 1
     for shuffle in _shuffles(len(ranks)):
-        allowed -= _roughness([ranks[index] for index in shuffle], orders) <= seen
+        shuffled = itemgetter(*shuffle)(ranks)
+        allowed -= any(_is_as_smooth(order(shuffled), seen) for order in orders)
         if allowed < 0:
             return False
     return True
@@ -58,14 +59,21 @@ def _orders(moments: Sequence[int], window: int) -> Iterator[tuple[int, ...]]:
         yield tuple(sorted(range(len(moments)), key=lambda index: (moments[index] % cycle, moments[index])))
 
 
-def _roughness(ranks: Sequence[int], orders: Sequence[tuple[int, ...]]) -> int:
-    """The least sum of steps round the cycle, without the longest step."""
-    least = 2 * len(ranks) ** 2
-    for order in orders:
-        lined_up = itemgetter(order[-1], *order)(ranks)
-        steps = list(map(abs, map(sub, lined_up, lined_up[1:])))
-        least = min(least, sum(steps) - max(steps))
-    return least
+def _roughness(cycle: Sequence[int]) -> int:
+    """The sum of steps round a cycle of ranks, without the longest step."""
+    steps = list(map(abs, map(sub, cycle, cycle[1:])))
+    return sum(steps) - max(steps)
+
+
+def _is_as_smooth(cycle: Sequence[int], roughness: int) -> bool:
+    """Whether its roughness is no more than that. Most shuffles are far rougher, which shows after a few steps."""
+    left, last = roughness + 2 * len(cycle), cycle[0]  # no step is longer than twice the number of ranks
+    for rank in cycle:
+        left -= rank - last if rank > last else last - rank
+        if left < 0:
+            return False
+        last = rank
+    return _roughness(cycle) <= roughness
 
 
 @lru_cache(maxsize=8)

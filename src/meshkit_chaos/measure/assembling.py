@@ -12,25 +12,24 @@ from __future__ import annotations
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from itertools import chain, repeat
+from itertools import chain, groupby, repeat
 from operator import attrgetter
 from statistics import median
 from typing import Final
 
 from msgspec import Struct
 
-from meshkit_chaos.journal.rows import UNCHANGED, Header, Headers, Row, Timed
+from meshkit_chaos.journal.rows import Header, Headers, Row, Timed, rows_of
 from meshkit_chaos.journal.samples import Round
 from meshkit_chaos.measure.belonging import Belonging, OwnSeries
 from meshkit_chaos.measure.row_buffer import RowBuffer
 from meshkit_chaos.measure.rules import RULE, Rules
 from meshkit_chaos.measure.scrape import SCRAPE
 from meshkit_chaos.measure.source import RawSeries
-from meshkit_chaos.measure.targets import COMMON, ScrapeColumns, ScrapeTarget, Targets
+from meshkit_chaos.measure.targets import COMMON, NEVER, ScrapeColumns, ScrapeTarget, Targets
 from meshkit_chaos.promql.series import Labels
 
 _PARTS: Final = 8
-_NEVER: Final = -(2**63)
 _UNSEEN: Final = "the source has no sample of it in this interval"
 _WITHOUT_UP: Final = "it was not scraped in this interval (it has no up)"
 _DOWN: Final = "its scrape failed (up is not 1)"
@@ -38,6 +37,7 @@ _SILENT: Final = 1.5
 """So many intervals without any scrape make a round of their own, in which nobody was seen."""
 _PATIENCE: Final = 2
 """So many intervals every member has to be scraped for the first time."""
+_ENDED: Final = attrgetter("ended")
 _ODD_SPACING: Final = 1.5
 _FEWEST_SPACINGS: Final = 4
 
@@ -64,9 +64,6 @@ class ClockMap:
     offset: int
     error: int
 
-    def ours(self, instant: int) -> int:
-        return instant - self.offset
-
 
 class _Event(Struct, frozen=True, gc=False):
     """A row, and whose it is. ``scrapes``: the targets whose scrape it is."""
@@ -82,22 +79,29 @@ class _Exported:
 
     by_target: dict[ScrapeTarget, tuple[Header, ...]] = field(default_factory=dict)
     coming: list[Row] = field(default_factory=list)
-    _scraped: tuple[Header, ...] = ()
+    headers: tuple[Header, ...] = ()
+    _usual: ScrapeColumns | None = None
+    """Of the last scrape, if that was a single row and nothing has come since: another like it changes nothing."""
+
+    def take(self, row: Row, scrapes: ScrapeColumns) -> int:
+        """Gives the oldest instant in the scrape that the row is a part of."""
+        if scrapes is self._usual:
+            return row.time
+        self.coming.append(row)
+        first, self._usual = self.coming[0], None
+        if scrapes.targets:
+            self.scraped(scrapes.targets)
+            self._usual = scrapes if first is row else None
+        elif row.header not in self.headers:
+            self.headers += (row.header,)
+        return first.time
 
     def scraped(self, targets: Iterable[ScrapeTarget]) -> None:
         """What has come is what these targets have now."""
-        rows, self.coming = self.coming, []
-        headers = (rows[0].header,) if len(rows) == 1 else tuple(dict.fromkeys(row.header for row in rows))
-        for target in targets:
-            if self.by_target.get(target) != headers:
-                self.by_target[target] = headers
-                self._scraped = tuple(dict.fromkeys(chain.from_iterable(self.by_target.values())))
-
-    @property
-    def headers(self) -> tuple[Header, ...]:
-        if not self.coming:
-            return self._scraped
-        return tuple(dict.fromkeys([*self._scraped, *(row.header for row in self.coming)]))
+        headers = tuple(dict.fromkeys(row.header for row in self.coming))
+        self.by_target.update(dict.fromkeys(targets, headers))
+        self.headers = tuple(dict.fromkeys(chain.from_iterable(self.by_target.values())))
+        self.coming = []
 
 
 def _just_before(tick: int) -> int:
@@ -129,7 +133,7 @@ class Assembler:
         # How the members stood in the last round, and until when that holds for one that is not scraped anew.
         self._since: dict[str, int] = {}
         self._failed: dict[str, str] = {}
-        self._holds_until: dict[str, int] = {}
+        self._holds_until = dict.fromkeys(members, NEVER)
         self.belonging = Belonging(schedule.member_label, schedule.members, selected=schedule.selected)
         self.targets = Targets(members, every=schedule.every)
 
@@ -151,13 +155,12 @@ class Assembler:
             self._shelves[COMMON].without(newly_ours)
         together: dict[tuple[str, tuple[int, ...]], dict[Labels, Sequence[float]]] = {}
         for known, one in fetched:
-            if self.belonging.is_foreign(known):
-                continue
-            together.setdefault((_teller(known), one.times), {})[known.labels] = one.values
+            if not self.belonging.is_foreign(known):
+                together.setdefault((_teller(known), one.times), {})[known.labels] = one.values
         fresh: dict[str, list[list[Row]]] = {}
         for (member, times), columns in together.items():
             header = self._headers.of(tuple(columns))
-            rows = list(map(Row, times, repeat(header), zip(*columns.values(), strict=True)))
+            rows = rows_of(header, times, columns.values())
             self.targets.of(header, member)
             if new := self._without_old(member, times, rows):
                 fresh.setdefault(member, []).append(new)
@@ -193,11 +196,12 @@ class Assembler:
         if until <= self._border:
             return
         events, self._border, self._began = self._events(until), until, True
-        self._holds_until.clear()  # what was fetched meanwhile may have told of other targets
+        self._holds_until = dict.fromkeys(self._exported, NEVER)  # what was fetched meanwhile may have told of other targets
         for group in self._groups(events, part):
             tick = group[-1].row.time
             if self._is_known(group, tick):
-                yield from self._silence(tick, group, mapping, doubt)
+                if self._early or tick - self._newest > self._schedule.every:
+                    yield from self._silence(tick, group, mapping, doubt)
                 yield self._round(group, tick, mapping, doubt)
             else:
                 self._early += group
@@ -225,11 +229,10 @@ class Assembler:
 
     def _events(self, until: int) -> list[_Event]:
         """What waits, in the order of its instants; what is said of several members comes behind what they say."""
-        found = [
-            _Event(member, row, self.targets.of(row.header, member))
-            for member, shelf in self._shelves.items()
-            for row in shelf.take_until(until)
-        ]
+        found: list[_Event] = []
+        for member, shelf in self._shelves.items():
+            for header, rows in groupby(shelf.take_until(until), attrgetter("header")):
+                found += map(_Event, repeat(member), rows, repeat(self.targets.of(header, member)))
         return sorted(found, key=attrgetter("row.time"))  # stable, and the common shelf is the last
 
     def _groups(self, events: Iterable[_Event], part: int) -> Iterator[list[_Event]]:
@@ -237,17 +240,18 @@ class Assembler:
         group, self._carried = self._carried, []
         behind: list[_Event] = []
         scraped: set[ScrapeTarget] = set()
-        slot = 0
+        part_ends = NEVER
         for event in events:
             targets = event.scrapes.targets
             if not targets:
                 behind.append(event)
                 continue
-            now = (event.row.time - self._begin) // part
-            if scraped and (now != slot or not scraped.isdisjoint(targets)):
-                yield group
-                group, scraped = [], set()
-            slot = now
+            time = event.row.time
+            if time >= part_ends or not scraped.isdisjoint(targets):
+                if scraped:
+                    yield group
+                    group, scraped = [], set()
+                part_ends = time + part - (time - self._begin) % part
             scraped.update(targets)
             if behind:
                 group += behind
@@ -258,16 +262,8 @@ class Assembler:
             group = []
         self._carried = [*group, *behind]
 
-    def _take_in(self, event: _Event) -> None:
-        """Learn from a member's row what is there, and how scrapes went."""
-        exported = self._exported[event.member]
-        exported.coming.append(event.row)
-        if event.scrapes.targets:
-            self.targets.scraped(event.row, event.scrapes, since=exported.coming[0].time)
-            exported.scraped(event.scrapes.targets)
-
     def _take_in_common(self, event: _Event) -> None:
-        """The same from a row of nobody's: a scrape in it is of all members without a target of their own."""
+        """Learn from a row of nobody's: a scrape in it is of all members without a target of their own."""
         self._rules.take(event.row)
         if event.scrapes.targets:
             behind = [one for member, one in self._exported.items() if not self.targets.has_own(member)]
@@ -275,7 +271,7 @@ class Assembler:
             self.targets.scraped(event.row, event.scrapes, since=since)
             for one in behind:
                 one.scraped(event.scrapes.targets)
-            self._holds_until.clear()
+            self._holds_until = dict.fromkeys(self._exported, NEVER)
 
     def _look_at(self, member: str, tick: int) -> int:
         """Note how a member stands; gives the instant at which that was seen."""
@@ -284,7 +280,7 @@ class Assembler:
             self._failed[member] = _WITHOUT_UP if self._exported[member].coming else _UNSEEN
             self._exported[member] = _Exported()
             self._since.pop(member, None)
-            self._holds_until.pop(member, None)
+            self._holds_until[member] = NEVER
             return _just_before(tick)
         self._since[member], self._holds_until[member] = standing.since, standing.until
         if standing.well:
@@ -295,40 +291,39 @@ class Assembler:
 
     def _round(self, group: Sequence[_Event], tick: int, mapping: ClockMap, doubt: str) -> tuple[Round, dict[str, Timed]]:
         """Only members that were scraped or are overdue are looked at: of a large mesh, a round has news of a few."""
+        offset, exported = mapping.offset, self._exported
         rows: dict[str, list[Row]] = {}
+        scraped: list[ScrapeTarget] = []
         for event in group:
-            if event.member == COMMON:
+            member, row, scrapes = event.member, event.row, event.scrapes
+            if member == COMMON:
                 self._take_in_common(event)
             else:
-                self._take_in(event)
-            row = event.row
-            rows.setdefault(event.member, []).append(Row(row.time - mapping.offset, row.header, row.values))
-        started, self._newest = self._newest, tick
-        samples = dict.fromkeys(self._exported, UNCHANGED)
-        for member in self._exported:
-            if member in rows or tick > self._holds_until.get(member, _NEVER):
-                at = self._look_at(member, tick)
-                samples[member] = Timed(rows.get(member, ()), at - mapping.offset, self._exported[member].headers)
-        samples[COMMON] = Timed(rows.get(COMMON, ()), mapping.ours(_just_before(tick)), self._rules.there(tick))
-        until = max([tick] + [target.until for event in group for target in event.scrapes.targets])
+                self.targets.scraped(row, scrapes, since=exported[member].take(row, scrapes))
+            scraped += scrapes.targets
+            rows.setdefault(member, []).append(Row(row.time - offset, row.header, row.values))
+        samples = {COMMON: Timed(rows.pop(COMMON, ()), _just_before(tick) - offset, self._rules.there(tick))}
+        if exported and tick > min(self._holds_until.values()):
+            rows = {member: [] for member, until in self._holds_until.items() if tick > until} | rows
+        for member, own in rows.items():
+            at = self._look_at(member, tick)
+            samples[member] = Timed(own, at - offset, exported[member].headers)
+        since = min(self._since.values()) if self._since else self._newest
+        self._newest = tick
         round_ = Round(
             source=SCRAPE,
-            tick=mapping.ours(tick),
-            start=mapping.ours(min(self._since.values(), default=started)) - mapping.error,
-            end=mapping.ours(until) + mapping.error,
-            failed={member: self._failed[member] for member in self._exported if member in self._failed}
-            if self._failed
-            else {},
-            doubt="; ".join(filter(None, (doubt, self._lateness()))),
+            tick=tick - offset,
+            start=since - offset - mapping.error,
+            end=max([tick, *map(_ENDED, scraped)]) - offset + mapping.error,
+            failed={member: self._failed[member] for member in exported if member in self._failed} if self._failed else {},
+            doubt=self._with_lateness(doubt) if self._late else doubt,
         )
         return round_, samples
 
-    def _lateness(self) -> str:
+    def _with_lateness(self, doubt: str) -> str:
         late, self._late = self._late, 0
-        if not late:
-            return ""
-        lag = self._schedule.lag / 10**9
-        return f"{late} samples became visible more than {lag:g}s after they were taken: raise `lag`"
+        told = f"{late} samples became visible more than {self._schedule.lag / 10**9:g}s after they were taken: raise `lag`"
+        return f"{doubt}; {told}" if doubt else told
 
     def slower_spacing(self) -> int | None:
         """The usual time between two scrapes of a member, in ns, where it is longer than was said."""

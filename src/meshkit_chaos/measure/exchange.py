@@ -7,6 +7,7 @@ a server does gets out of here as an exception, and no secret as text.
 from __future__ import annotations
 
 import asyncio
+import io
 import json
 import re
 from collections.abc import Mapping
@@ -84,18 +85,19 @@ class Exchange:
     async def _send(self, request: httpx2.Request) -> _Reply | NoAnswer:
         response = await self._door.client.send(request, stream=True)
         try:
-            body = bytearray()
+            body = io.BytesIO()  # which hands its bytes over without a copy
             async for piece in response.aiter_bytes():
-                body += piece
-                if len(body) > LARGEST_ANSWER:
+                body.write(piece)
+                if body.tell() > LARGEST_ANSWER:
                     return NoAnswer(cause=f"answered more than {LARGEST_ANSWER} bytes")
         finally:
             await response.aclose()
         if response.is_success:
-            return _Reply(bytes(body), response.headers.get("date", ""))
+            return _Reply(body.getvalue(), response.headers.get("date", ""))
         status = response.status_code
         return NoAnswer(
-            cause=f"answered status {status}: {self._quoted(_message(bytes(body)))}" + (f" ({HINT})" if status == 407 else ""),
+            cause=f"answered status {status}: {self._quoted(_message(body.getvalue()))}"
+            + (f" ({HINT})" if status == 407 else ""),
             wait=self._wait(response.headers.get("retry-after", "")),
             final=status in _REFUSED,
         )

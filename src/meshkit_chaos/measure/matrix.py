@@ -5,12 +5,14 @@ matrix, and instants that do not increase.
 
 An answer may hold millions of samples, and one Python object for each of their parts would take ten times the answer's own
 memory. So series are read one after the other, and the samples of each (``[[1700000000.5,"1"],[1700000001.5,"0"]]``) as one
-flat list of numbers, which needs no text for each value. Series that were scraped together have the same instants: one tuple
+flat list of numbers, and values are kept in arrays. Series that were scraped together have the same instants: one tuple
 serves them all.
 """
 
 from __future__ import annotations
 
+import struct
+from array import array
 from bisect import bisect_right
 from operator import ge
 from typing import Final
@@ -80,7 +82,8 @@ class _Reader:
         told, values = _at_once(written) or _one_by_one(written)
         if told != self._told:
             self._place(told, labels)
-        return RawSeries(labels, self._times, tuple(values[self._inside]))
+        packed = struct.Struct(f"{len(values)}d").pack(*values)  # twice as fast as an array reads a list
+        return RawSeries(labels, self._times, array("d", packed)[self._inside])
 
     def _place(self, told: list[float], labels: Labels) -> None:
         # Timestamps are whole milliseconds written as seconds; as floats they are exact only once rounded.
@@ -94,26 +97,20 @@ class _Reader:
 def _at_once(written: bytes) -> tuple[list[float], list[float]] | None:
     """Instants and values of samples that are written as Prometheus does it, without a blank; None where they are not.
 
-    What divides the numbers is made commas, and what is left must be numbers and nothing else: so a quotation mark or a bracket
-    in another place is found. Each sample ends with a text behind a comma, so it has a number or more before it and in it; and
-    there are only two numbers for each. A value that JSON has no number for (``+Inf``, ``NaN``) is left to the slow way, and so
-    is what may be a negative zero, which the decoder of numbers reads as zero.
+    Takes valid JSON. Without its numbers it must be ``[[,""],[,""]]`` and so on; without those marks it is a list of numbers.
+    A value that JSON has no number for (``+Inf``, ``NaN``) is left to the slow way, and so is a negative zero, which the
+    decoder of numbers reads as zero.
     """
-    if written[:2] != b"[[" or written[-3:] != b'"]]':
+    marks = written.translate(None, b"0123456789.eE+-")
+    if marks != b'[[,""]' + b',[,""]' * (len(marks) // 6 - 1) + b"]":
         return None
-    joined = written.replace(b'"],[', b",")
-    samples = 1 + (len(written) - len(joined)) // 3
-    if written.count(b',"') != samples:
+    if b"-" in written and b'"-0"' in written:  # one byte is found twenty times faster
         return None
-    bare = joined.replace(b',"', b",")
     try:
-        numbers = _NUMBERS.decode(b"[" + bare[2:-3] + b"]")
+        numbers = _NUMBERS.decode(b"[%b]" % written.translate(None, b'[]"'))
     except msgspec.MsgspecError:
         return None
-    values = numbers[1::2]
-    if len(numbers) != 2 * samples or (b"-0" in written and 0 in values):
-        return None
-    return numbers[0::2], values
+    return numbers[0::2], numbers[1::2]
 
 
 def _one_by_one(written: bytes) -> tuple[list[float], list[float]]:

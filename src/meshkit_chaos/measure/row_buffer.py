@@ -6,10 +6,15 @@ instants, and the number of samples that came too late to be given. Its work gro
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections import deque
 from collections.abc import Iterable, Sequence
+from operator import attrgetter
+from typing import Final
 
 from meshkit_chaos.journal.rows import Headers, Row
+
+_TIME: Final = attrgetter("time")
 
 
 class RowBuffer:
@@ -52,10 +57,9 @@ class RowBuffer:
 
     def take_until(self, end: int) -> list[Row]:
         """Everything before ``end``, which is known from now on."""
-        waiting, rows = self._waiting, list[Row]()
-        while waiting and waiting[0].time < end:
-            rows.append(waiting.popleft())
-        self._taken.extend(rows)
+        waiting = self._waiting
+        rows = [waiting.popleft() for _ in range(bisect_left(waiting, end, key=_TIME))]
+        self._taken.extend(rows[bisect_left(rows, end - self._kept, key=_TIME) :])
         while self._taken and self._taken[0].time < end - self._kept:
             self._taken.popleft()
         self._late = {time: row for time, row in self._late.items() if time >= end - self._kept}

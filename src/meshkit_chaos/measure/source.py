@@ -5,6 +5,7 @@ Instants are nanoseconds of the source's own clock since 1970: only ``offset`` t
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final, Literal, Protocol
 
@@ -32,7 +33,7 @@ class RawSeries:
 
     labels: Labels
     times: tuple[int, ...]
-    values: tuple[float, ...]
+    values: Sequence[float]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -23,22 +23,30 @@ TOOK: Final = "scrape_duration_seconds"
 ABOUT_SCRAPES: Final = frozenset({UP, TOOK})
 COMMON: Final = ""
 """Whose targets are that stand for several members."""
+NEVER: Final = -(2**63)
 _LATE: Final = 1.5
 """After so many intervals without a scrape, a target is missing."""
 
 
 @dataclass(slots=True, eq=False)
-class ScrapeTarget:
-    """``at``: when it was last scraped, ``until``: when that had ended; ``since``: the oldest instant that its samples bear.
+class Standing:
+    """How a member or a target stands. ``since``: the oldest instant of a sample in use; ``at``: its last scrape.
 
-    ``well``: whether it gave its metrics.
+    ``well``: whether it gave all its metrics. ``until``: how long this holds without another scrape.
     """
 
-    job: str
-    at: int = -(2**63)
     since: int = 0
-    until: int = 0
+    at: int = NEVER
     well: bool = False
+    until: int = NEVER
+
+
+@dataclass(slots=True, eq=False, kw_only=True)
+class ScrapeTarget(Standing):
+    """``ended``: when its last scrape was over."""
+
+    job: str
+    ended: int = 0
 
 
 class ScrapeColumns(Struct, frozen=True):
@@ -49,23 +57,12 @@ class ScrapeColumns(Struct, frozen=True):
     tooks: tuple[int, ...]
 
 
-class Standing(Struct, frozen=True, gc=False):
-    """How a member stands. ``since``: the oldest instant of a sample in use; ``at``: its last scrape.
-
-    ``well``: whether all its targets gave their metrics. ``until``: how long this holds without another scrape.
-    """
-
-    since: int
-    at: int
-    well: bool
-    until: int
-
-
 class Targets:
     """Those of one mesh. ``every``: the time between two scrapes, in ns; ``spacings``: what it lately was."""
 
     def __init__(self, members: Collection[str], *, every: int) -> None:
         self._every = every
+        self._longest = 2.0 * every
         self._patience = int(_LATE * every)
         self._members = tuple(members)
         self._known: dict[str, dict[Labels, ScrapeTarget]] = {member: {} for member in (COMMON, *members)}
@@ -102,7 +99,7 @@ class Targets:
             known = self._known[member]
             ups = header.places(UP)
             whole = [header.labels[place] for place in ups]
-            targets = tuple(known.setdefault(labels, ScrapeTarget(label(labels, "job"))) for labels in whole)
+            targets = tuple(known.setdefault(labels, ScrapeTarget(job=label(labels, "job"))) for labels in whole)
             sight = self._sights[member, header] = ScrapeColumns(
                 targets, tuple(zip(ups, targets, strict=True)), header.places(TOOK)
             )
@@ -111,20 +108,18 @@ class Targets:
 
     def scraped(self, row: Row, columns: ScrapeColumns, *, since: int) -> None:
         """Take in the scrapes that a row tells of. ``since``: the oldest instant that their samples bear."""
-        took = 0
+        time, took = row.time, 0
         for place in columns.tooks:
-            took = max(took, self._lasting(row.values[place]))
+            told = row.values[place] * 1e9
+            # What cannot be counts as a whole interval: a scrape's time-out is no longer than that.
+            lasted = round(told) if 0.0 <= told <= self._longest else self._every
+            took = max(took, lasted) if took else lasted
         for place, target in columns.ups:
             if target.at >= 0:
-                self.spacings.append(row.time - target.at)
-            target.at, target.since, target.well = row.time, since, row.values[place] == 1
+                self.spacings.append(time - target.at)
+            target.at, target.since, target.well = time, since, row.values[place] == 1.0
             # A sample bears the instant at which its scrape began; the value is of some moment until its end.
-            target.until = row.time + took
-
-    def _lasting(self, took: float) -> int:
-        """How long a scrape took, in ns; a whole interval where what is told cannot be: its time-out is no longer than that."""
-        lasted = took * 10**9
-        return round(lasted) if 0 <= lasted <= 2 * self._every else self._every
+            target.ended, target.until = time + took, time + self._patience
 
     def _counting(self, member: str) -> Sequence[ScrapeTarget]:
         if member not in self._counted:
@@ -137,13 +132,11 @@ class Targets:
         return all(any(target.at >= 0 or target in scraped for target in self._counting(member)) for member in self._members)
 
     def standing(self, member: str, now: int) -> Standing | None:
-        """At an instant, by the scrapes before it; None where it has no recent one."""
-        found = None
-        for target in self._counting(member):
-            until = target.at + self._patience
-            if now <= until:
-                one = Standing(target.since, target.at, target.well, until)
-                found = one if found is None else _together(found, one)
+        """At an instant, by the scrapes before it; None where it has no recent one. Good until the next scrape."""
+        found: Standing | None = None
+        for target in self._counted.get(member) or self._counting(member):
+            if now <= target.until:
+                found = target if found is None else _together(found, target)
         return found
 
 

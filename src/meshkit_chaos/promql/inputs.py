@@ -10,8 +10,10 @@ from __future__ import annotations
 
 import math
 from collections.abc import Collection, Iterator
+from functools import partial
 from typing import Final
 
+from meshkit_chaos.promql.changes import UntilChanged
 from meshkit_chaos.promql.selection import Selection, latest
 from meshkit_chaos.promql.series import Storage, label
 from meshkit_chaos.promql.settings import EvaluationSettings
@@ -36,6 +38,7 @@ class Inputs:
     def __init__(self, query: Query) -> None:
         needed = dict.fromkeys(_needed(query.root))
         self._metrics = tuple(sorted({selector.metric for selector in needed if selector.metric}))
+        self._exports = [UntilChanged(metric, partial(_exports, metric)) for metric in self._metrics]
         self._nameless = tuple((_shown(selector), Selection(selector)) for selector in needed if not selector.metric)
         rated = {selector.metric for selector in _counters(query.root)}
         self.counters = frozenset(name for name in self._metrics if name in rated or name.endswith(_COUNTER_ENDINGS))
@@ -43,11 +46,8 @@ class Inputs:
     def exported(self, storage: Storage, at_ns: int, settings: EvaluationSettings) -> frozenset[Export]:
         """Who exports what at an instant. A metric counts with any labels: those of a member's may come and go."""
         found: set[Export] = set()
-        for metric in self._metrics:
-            for series in storage.named(metric):
-                export = (metric, label(series.labels, "member"))
-                if export not in found and export[1] and latest(series, at_ns, settings) is not None:
-                    found.add(export)
+        for exports in self._exports:
+            found |= exports.at(storage, at_ns, settings)
         for shown, selection in self._nameless:
             live = (labels for labels, series in selection.of(storage) if latest(series, at_ns, settings) is not None)
             found |= {(shown, member) for labels in live if (member := label(labels, "member"))}
@@ -81,6 +81,15 @@ class Inputs:
             return ""
         (metric, member), more = missing[0], f" (and {len(missing) - 1} more like it)" if len(missing) > 1 else ""
         return f"{member} answers and no longer exports {metric}{more}; say `missing: skip` if that is normal"
+
+
+def _exports(metric: str, storage: Storage, at_ns: int, settings: EvaluationSettings) -> set[Export]:
+    found: set[Export] = set()
+    for series in storage.named(metric):
+        export = (metric, label(series.labels, "member"))
+        if export not in found and export[1] and latest(series, at_ns, settings) is not None:
+            found.add(export)
+    return found
 
 
 def valueless(query: Query) -> frozenset[int]:

@@ -5,8 +5,9 @@ from __future__ import annotations
 import math
 from array import array
 from bisect import bisect_right
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
+from meshkit_chaos.promql.changes import UntilChanged
 from meshkit_chaos.promql.series import Labels, SeriesLike, Storage, is_stale, label
 from meshkit_chaos.promql.settings import EvaluationSettings
 from meshkit_chaos.promql.syntax import Selector
@@ -16,14 +17,15 @@ from meshkit_chaos.promql.window import Window
 class Selection:
     """Which series a selector means. Remembers its answer by label set, for storages whose series grow from round to round.
 
-    A tuple cannot change, so for the same tuple the whole answer is remembered.
+    A tuple cannot change, so for the same tuple the whole answer is remembered. ``only``: a further condition.
     """
 
-    def __init__(self, selector: Selector) -> None:
-        self._selector = selector
+    def __init__(self, selector: Selector, *, only: Callable[[Labels], bool] = lambda _: True) -> None:
+        self._selector, self._only = selector, only
         self._known: dict[Labels, Labels | None] = {}
         self._asked: Sequence[SeriesLike] = ()
         self._answer: list[tuple[Labels, SeriesLike]] = []
+        self._newest = UntilChanged(selector.metric, self._read_newest)
 
     def of(self, storage: Storage) -> list[tuple[Labels, SeriesLike]]:
         found = storage.named(self._selector.metric)
@@ -35,7 +37,9 @@ class Selection:
 
     def newest(self, storage: Storage, at_ns: int, settings: EvaluationSettings) -> tuple[list[Labels], bytes]:
         """All that an instant selector reads, for comparing. Values are bits: as numbers, 0 equals -0, and NaN nothing."""
-        at_ns -= self._selector.offset_ns
+        return self._newest.at(storage, at_ns - self._selector.offset_ns, settings)
+
+    def _read_newest(self, storage: Storage, at_ns: int, settings: EvaluationSettings) -> tuple[list[Labels], bytes]:
         oldest = at_ns - settings.lookback_ns + (0 if settings.closed else 1)
         whose, values = [], []
         for labels, series in self.of(storage):
@@ -50,7 +54,7 @@ class Selection:
         if raw not in self._known:
             wanted = self._selector.metric in {"", label(raw, "__name__")}
             wanted = wanted and all(matcher.matches(label(raw, matcher.name)) for matcher in self._selector.matchers)
-            self._known[raw] = tuple(pair for pair in raw if pair[1]) if wanted else None
+            self._known[raw] = tuple(pair for pair in raw if pair[1]) if wanted and self._only(raw) else None
         return self._known[raw]
 
 

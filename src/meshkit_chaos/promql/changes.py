@@ -1,0 +1,57 @@
+"""When the newest values of recorded series change, so that what was read at one instant need not be read at the next.
+
+Who leads and who is up seldom changes, and the judge asks at every round. One pass over each series finds all changes.
+"""
+
+from __future__ import annotations
+
+from array import array
+from bisect import bisect_right
+from collections.abc import Callable, Iterator, Sequence
+from itertools import chain, compress
+from operator import ne, sub
+from typing import Generic, TypeVar
+
+from meshkit_chaos.promql.series import Series, SeriesLike, Storage
+from meshkit_chaos.promql.settings import EvaluationSettings
+
+Value = TypeVar("Value")
+
+
+class UntilChanged(Generic[Value]):
+    """Remembers what ``read`` gives, which may only depend on the newest value of each series of ``metric``.
+
+    Nothing is remembered of series that still grow.
+    """
+
+    def __init__(self, metric: str, read: Callable[[Storage, int, EvaluationSettings], Value]) -> None:
+        self._metric, self._read = metric, read
+        self._series: Sequence[SeriesLike] | None = None
+        self._settings: EvaluationSettings | None = None
+        self._changes: list[int] | None = None
+        self._last: tuple[int, Value] | None = None
+
+    def at(self, storage: Storage, at_ns: int, settings: EvaluationSettings) -> Value:
+        series = storage.named(self._metric)
+        if series is not self._series or settings is not self._settings:
+            finished = isinstance(series, tuple) and all(isinstance(one, Series) for one in series)
+            self._series, self._settings, self._changes, self._last = series if finished else None, settings, None, None
+            return self._read(storage, at_ns, settings)
+        if self._changes is None:
+            self._changes = sorted(chain.from_iterable(_changes(one, settings) for one in series if one.times))
+        passed = bisect_right(self._changes, at_ns)
+        if self._last is None or self._last[0] != passed:
+            self._last = passed, self._read(storage, at_ns, settings)
+        return self._last[1]
+
+
+def _changes(series: SeriesLike, settings: EvaluationSettings) -> Iterator[int]:
+    """The instants at which it begins, has another value, gets too old, and comes back."""
+    times, later = series.times, series.times[1:]
+    life = settings.lookback_ns + settings.closed
+    bits = array("q", array("d", series.values).tobytes())  # as numbers, 0 equals -0, and NaN nothing
+    yield from (times[0], times[-1] + life)
+    yield from compress(later, map(ne, bits, bits[1:]))
+    for place, gap in enumerate(map(sub, later, times)):
+        if gap > life:
+            yield from (times[place] + life, later[place])
