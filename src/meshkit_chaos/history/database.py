@@ -21,10 +21,11 @@ from sqlalchemy.exc import DBAPIError, OperationalError, SQLAlchemyError
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.errors import HistoryProblem
 from meshkit_chaos.history import additions
+from meshkit_chaos.history.layout import HEAD
 from meshkit_chaos.history.liveness import replace_dead_connections
 from meshkit_chaos.history.noting import note_changes
 from meshkit_chaos.history.outage import NO_RETRY, HistoryAway, Retry
-from meshkit_chaos.history.tables import HEAD, metadata
+from meshkit_chaos.history.tables import metadata
 
 _WAIT_MS: Final = 60_000
 _WRITES: Final = "meshkit_chaos_writes"
@@ -189,7 +190,8 @@ def open_postgres(url: str, *, retry: Retry = NO_RETRY) -> Database:
         raise HistoryProblem("the URL of the history cannot be read", hint="such as postgresql://host/database") from error
     engine = sa.create_engine(where, isolation_level="READ COMMITTED", use_native_hstore=False)
     replace_dead_connections(engine, SystemClock())
-    return _opened(engine, name=where.render_as_string(hide_password=True).replace("+psycopg", "", 1), retry=retry)
+    shown = where.difference_update_query(["password", "sslpassword"])
+    return _opened(engine, name=shown.render_as_string(hide_password=True).replace("+psycopg", "", 1), retry=retry)
 
 
 def _opened(engine: Engine, *, name: str, retry: Retry = NO_RETRY) -> Database:

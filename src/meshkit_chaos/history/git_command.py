@@ -144,4 +144,6 @@ def _ask(*arguments: str) -> subprocess.CompletedProcess[bytes]:
 
 
 def without_password(text: str) -> str:
-    return re.sub(r"://[^/@\s]+@", "://***@", text)
+    """Also where the password has a slash or an @ that nobody escaped, or is a parameter of the URL."""
+    text = re.sub(r"://(?:[^/:\s]*:\S*|[^/@\s]+)@", "://***@", text)
+    return re.sub(r"(?<=password=)[^&\s]+", "***", text)

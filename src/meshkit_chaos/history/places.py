@@ -20,6 +20,7 @@ from meshkit_chaos.history import branch, bucket
 from meshkit_chaos.history.branch import GitBranch
 from meshkit_chaos.history.bucket import BucketStore
 from meshkit_chaos.history.file_store import FileStore, FolderStore, Store
+from meshkit_chaos.history.git_command import without_password
 from meshkit_chaos.history.outage import NO_RETRY, Retry
 from meshkit_chaos.history.plain_reading import PlainHistory, read_plainly
 
@@ -66,7 +67,8 @@ def _in_files(location: str, artifacts: str | None, retry: Retry) -> tuple[Path,
         index = Path(location.removeprefix(_SQLITE))
     elif "://" in location or location.startswith(branch.SCHEME):
         raise UsageError(
-            f"{location} is no history", hint="a folder, sqlite:///FILE or postgresql://…; to carry one: `history push`, `pull`"
+            f"{without_password(location)} is no history",
+            hint="a folder, sqlite:///FILE or postgresql://…; to carry one: `history push`, `pull`",
         )
     else:
         index = Path(location) / INDEX
@@ -89,7 +91,7 @@ def _store(location: str, retry: Retry) -> Store:
     if location.startswith(bucket.SCHEME):
         return BucketStore(location, retry=retry)
     if "://" in location or location.startswith(branch.SCHEME):
-        raise UsageError(f"--artifacts {location} is neither a folder nor s3://bucket/prefix")
+        raise UsageError(f"--artifacts {without_password(location)} is neither a folder nor s3://bucket/prefix")
     return FolderStore(Path(location))
 
 
@@ -102,8 +104,9 @@ def opened_shelf(location: str) -> Iterator[FileStore]:
     elif location.startswith(bucket.SCHEME):
         yield BucketStore(location)
     elif "://" in location or (_SCHEME_LIKE.match(location) and not Path(location).is_dir()):
-        hint = f"a folder (./{location} if it is one), s3://bucket/prefix, or git:PATH-OR-URL#branch"
-        raise UsageError(f"{location} is no remote", hint=hint)
+        shown = without_password(location)
+        hint = f"a folder (./{shown} if it is one), s3://bucket/prefix, or git:PATH-OR-URL#branch"
+        raise UsageError(f"{shown} is no remote", hint=hint)
     else:
         yield FolderStore(Path(location))
 
