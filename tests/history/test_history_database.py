@@ -25,10 +25,11 @@ from meshkit_chaos.history.changed import changed_since
 from meshkit_chaos.history.checking import rebuild, verify
 from meshkit_chaos.history.database import Database, open_postgres, open_sqlite
 from meshkit_chaos.history.index import History
+from meshkit_chaos.history.layout import HEAD
 from meshkit_chaos.history.places import open_place
 from meshkit_chaos.history.pruning import carry_out
 from meshkit_chaos.history.retention import RetentionRules, fates
-from meshkit_chaos.history.tables import HEAD, metadata, rates
+from meshkit_chaos.history.tables import metadata, rates
 from meshkit_chaos.slo import Duration
 
 

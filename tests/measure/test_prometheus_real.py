@@ -13,9 +13,9 @@ import pytest
 from metric_servers import HOW_TO_INSTALL, Kind, is_installed, members, scraping, until_ready
 from metric_source import Witness
 
-from meshkit_chaos.journal.rows import Timed
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.journal import events as ev
+from meshkit_chaos.journal.rows import Timed
 from meshkit_chaos.measure.connecting import Connection
 from meshkit_chaos.measure.fake_grafana import Datasource, FakeGrafana, forward_to
 from meshkit_chaos.measure.loopback import serving

@@ -142,21 +142,6 @@ class IndexReader(HistoryReader):
         return tuple(row | {"counts": bool(row["counts"])} for row in found)
 
 
-class RememberingReader(IndexReader):
-    """For one decision inside a transaction. Its questions overlap, so the runs of each result are read only once."""
-
-    def __init__(self, connection: AnyConnection) -> None:
-        super().__init__(Underway(connection))
-        self._connection = connection
-        self._read: dict[int, PastScenario] = {}
-
-    def results(self, ask: Ask) -> tuple[PastScenario, ...]:
-        rows = asked(self._connection, ask)
-        new = [row for row in rows if row["result"] not in self._read]
-        self._read.update(zip((row["result"] for row in new), whole(self._connection, new), strict=True))
-        return tuple(self._read[row["result"]] for row in rows)
-
-
 def whole_invocation(connection: AnyConnection, name: str) -> tuple[PastInvocation, tuple[PastScenario, ...]] | None:
     """As ``IndexReader.invocation``, inside a transaction."""
     found = sql.rows(connection, "SELECT * FROM invocations WHERE invocation = :name", name=name)

@@ -10,9 +10,6 @@ from typing import Final
 
 from sqlalchemy import BigInteger, Boolean, Column, ForeignKey, Index, Integer, MetaData, Table, Text, UniqueConstraint
 
-from meshkit_chaos.history import layout
-
-HEAD: Final = layout.HEAD
 metadata: Final = MetaData()
 
 invocations: Final = Table(

@@ -61,7 +61,7 @@ def _orders(moments: Sequence[int], window: int) -> Iterator[tuple[int, ...]]:
 
 def _roughness(cycle: Sequence[int]) -> int:
     """The sum of steps round a cycle of ranks, without the longest step."""
-    steps = list(map(abs, map(sub, cycle, cycle[1:])))
+    steps: list[int] = list(map(abs, map(sub, cycle, cycle[1:])))
     return sum(steps) - max(steps)
 
 

@@ -1,1 +1,1 @@
-"""One module for each change of the schema; ``history.tables.HEAD`` names the newest."""
+"""One module for each change of the schema; ``history.layout.HEAD`` names the newest."""

@@ -1,0 +1,46 @@
+"""What is remembered of recorded series is what reading them again would give."""
+
+from __future__ import annotations
+
+import math
+from typing import Literal
+
+from hypothesis import given
+from hypothesis import strategies as st
+
+from meshkit_chaos.journal.samples import Samples
+from meshkit_chaos.promql import EvaluationSettings, Evaluator, labels_of, parse
+from meshkit_chaos.promql.changes import UntilChanged
+from meshkit_chaos.promql.series import STALE, Series
+
+SAMPLES = st.dictionaries(st.integers(0, 12), st.sampled_from([1.0, 1.0, 0.0, -0.0, math.nan, STALE]))
+QUERY = parse("min(a)")
+
+
+def recorded(*members: dict[int, float]) -> Samples:
+    series = (
+        Series(labels_of("a", {"member": f"m{number}"}), tuple(sorted(one)), tuple(one[at] for at in sorted(one)))
+        for number, one in enumerate(members)
+    )
+    return Samples(series={"a": tuple(series)})
+
+
+@given(SAMPLES, SAMPLES, st.sampled_from(["closed", "left-open"]))
+def test_an_evaluator_that_is_kept_says_what_a_new_one_says(
+    one: dict[int, float], other: dict[int, float], boundaries: Literal["closed", "left-open"]
+) -> None:
+    """Across gaps longer than the lookback, staleness markers and zeros of both signs; also of another storage."""
+    settings = EvaluationSettings(lookback_ns=2, range_boundaries=boundaries)
+    kept = Evaluator(QUERY, settings)
+    for storage in (recorded(one, other), recorded(other)):
+        for at in range(-2, 17):
+            new = Evaluator(QUERY, settings)
+            assert repr(kept.number(storage, at)) == repr(new.number(storage, at))
+            assert kept.exported(storage, at) == new.exported(storage, at)
+
+
+def test_a_series_is_read_again_where_it_changes() -> None:
+    """And at the second look: one alone is not worth the search for changes."""
+    storage, settings = recorded({at: float(at >= 50) for at in range(100)}), EvaluationSettings()
+    read_at = UntilChanged("a", lambda _, at, __: at)
+    assert {read_at.at(storage, at, settings) for at in range(100)} == {0, 1, 50}
