@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
+from meshkit_chaos.faults import CATALOGUE
 from meshkit_chaos.indicators import IndicatorPoint
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.record import FaultWindow, PhaseSpan, Record, fault_windows, phase_spans
@@ -218,7 +219,8 @@ def _bit(record: Record, node: InjectNode, window: FaultWindow | None) -> Findin
         return _never_injected(record, node, window)
     seen = [(entry.seq, event) for entry, event in record.of(ev.EffectObserved) if event.node == node.id]
     evidence = (*window.seqs, *(seq for seq, _ in seen))
-    if window.silences and (ended := _ended_early(record, window)):
+    has_toll = window.fault in CATALOGUE and CATALOGUE[window.fault].toll is not None  # whether it bit is told at its end
+    if window.silences and not has_toll and (ended := _ended_early(record, window)):
         told = listed(f"{event.member} after {say(entry.t - window.injected)}: {event.detail}" for entry, event in ended)
         sentence = f"the fault ended early: {node.step.fault} ({node.id}) let go of {told}"
         return assumption(name, "invalid", sentence, evidence, hint=_HELD_HINT)

@@ -14,6 +14,7 @@ from typing import Final
 from msgspec import structs
 
 from meshkit_chaos.journal.machine_series import MACHINE
+from meshkit_chaos.journal.outages import outages
 from meshkit_chaos.journal.record import Clouded, Record
 from meshkit_chaos.judge.machine import Shortage, shortages, too_many
 from meshkit_chaos.judge.phrases import listed, say
@@ -32,19 +33,19 @@ _HINT: Final = "run again when the machine has less to do, or on a larger one; `
 
 
 def unless_held_up(record: Record, scenario: Scenario, judged: Finding, again: Callable[[Record], Finding]) -> Finding:
-    """A failure that stands, or what is known without the spells in which the machine was short."""
-    spells = shortages(record) if judged.verdict == "fail" else ()
-    if not spells:
+    """A failure that stands, or what is known without the spells in which the machine was short or members out of reach."""
+    spells, away = (shortages(record), outages(record)) if judged.verdict == "fail" else ((), ())
+    if not spells and not away:
         return judged
     limits = [one.within.ns for one in scenario.objectives if one.within is not None and one.indicator == judged.indicator]
     granted = max(limits, default=_GRANTED)
-    clouds = tuple(Clouded(start=one.start - _EARLIER, end=one.end + granted, reason=_reason(one)) for one in spells)
+    clouds = away + tuple(Clouded(start=one.start - _EARLIER, end=one.end + granted, reason=_reason(one)) for one in spells)
     other = again(replace(record, clouded=clouds))
     if other.verdict == "fail":
         return judged
-    told = listed(dict.fromkeys(_reason(one) for one in spells))
+    told = listed(dict.fromkeys(one.reason for one in clouds))
     sentence = f"{judged.sentence}; {EXCUSED}: {told}"
-    hint = "; ".join(filter(None, [other.hint, _HINT]))
+    hint = "; ".join(filter(None, [other.hint, _HINT if spells else ""]))
     return structs.replace(other, verdict="inconclusive", sentence=sentence, hint=hint)
 
 

@@ -1,0 +1,27 @@
+"""What went wrong beside the mesh is called by its name."""
+
+from __future__ import annotations
+
+import pytest
+from staged_run import S, Staged, leader_killed, with_events
+
+from meshkit_chaos.journal import events as ev
+from meshkit_chaos.journal.outages import GATEWAY
+from meshkit_chaos.judge.judge import judge
+
+
+@pytest.mark.parametrize(
+    ("back_after", "where", "noted", "verdict"),
+    [(8, GATEWAY, 7, "inconclusive"), (8, GATEWAY, 13, "fail"), (8, "logs", 7, "fail"), (1, GATEWAY, 13, "pass")],
+)
+def test_only_what_an_outage_may_have_caused_is_excused(back_after: int, where: str, noted: int, verdict: str) -> None:
+    """A limit that was missed before the API server went away stays missed."""
+    record = Staged(series={"is_leader": leader_killed(back_after * S)}).record()
+    assert judge(with_events(record, (noted * S, ev.ProblemNoted(where=where, message="it is away")))).verdict == verdict
+
+
+def test_pressure_that_was_never_felt_did_not_end_early() -> None:
+    """Nobody brought the member back, so the hint of a process manager would mislead."""
+    unfelt = ev.EffectObserved(node="leader-dies", member="m1", bit=False, detail="it was never held back")
+    findings = judge(with_events(Staged(fault="cpu-pressure").record(), (6 * S, unfelt))).findings
+    assert [one.sentence.partition(":")[0] for one in findings if one.verdict == "invalid"] == ["the fault did not bite"]
