@@ -3,9 +3,10 @@
 The answer is made, and served by this process; each way through it is a process of its own. Ours: ``Exchange`` and
 ``PrometheusApi`` (read), ``Assembler`` and ``Recorder`` (rounds), the indicator's points and ``estimate`` (judge). ``slices``
 hands the samples to the assembler ten rounds at a time, as a run that polls does; ``whole`` all at once, as catching up after a
-silent server does, and is stopped after a while. Beside them the bare JSON, and ``prometheus-api-client`` with pandas from a
-throwaway venv: it judges nothing, so a few lines look for the outage. Imports are not counted as time, but as memory. The aim
-is 1 s and 300 MB. Asserts nothing. ``--python PATH`` names an interpreter that has the client; nothing is installed then.
+silent server does, and is stopped after a while. Beside them the bare JSON, the ``floor`` of only receiving and decoding, and
+``prometheus-api-client`` with pandas from a throwaway venv: it judges nothing, so a few lines look for the outage. Imports are
+not counted as time, but as memory. The aim is 1 s and 300 MB. Asserts nothing. ``--python PATH`` names an interpreter that has
+the client; nothing is installed then.
 """
 
 from __future__ import annotations

@@ -23,7 +23,7 @@ from meshkit_chaos.promql import evaluate, parse, single
 from meshkit_chaos.scenario.metric_sources import Access, ExternalMetrics, GrafanaDetails, SecretRef
 from meshkit_chaos.slo import Duration
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.lab]
 MS = 10**6
 QUERY = parse("sum(leads)")
 FLAVOURS: dict[Kind, Any] = {"prometheus": "prometheus", "victoria-metrics": "victoriametrics"}

@@ -62,7 +62,8 @@ async def serving(handler: Handler, *, tls: ssl.SSLContext | None = None) -> Asy
             while (request := await _read(reader)) is not None and await _write(writer, await handler(request)):
                 pass
         except (ConnectionError, asyncio.CancelledError, asyncio.IncompleteReadError):
-            writer.transport.abort()  # the client went away, or the server does: nothing more is to be sent
+            with suppress(AttributeError):  # Python 3.11.2 raises it for TLS that is closed already
+                writer.transport.abort()  # the client went away, or the server does: nothing more is to be sent
         finally:
             open_ones.discard(task)
             writer.close()

@@ -27,8 +27,7 @@ class SourceWindow:
     end: int
 
 
-@dataclass(frozen=True, slots=True)
-class RawSeries:
+class RawSeries(msgspec.Struct, frozen=True):
     """The samples of one series as they were scraped: oldest first, true times, no staleness markers."""
 
     labels: Labels
