@@ -93,13 +93,14 @@ class FolderStore:
         return data
 
     def add(self, files: Mapping[str, bytes]) -> int:
-        added = [name for name, data in sorted(files.items()) if self._add(name, data)]
-        for folder in {name.rpartition("/")[0] for name in added}:  # at the end, where one write to the disk serves them all
+        added = sum(self._add(name, data) for name, data in sorted(files.items()))
+        # At the end, where one write to the disk serves all folders: also those of an attempt that broke off.
+        for folder in {name.rpartition("/")[0] for name in files} if added else ():
             try:
                 _sync(self._folder / folder)
             except OSError as error:
                 raise self._problem("written", error, folder) from error
-        return len(added)
+        return added
 
     def _add(self, name: str, data: bytes) -> bool:
         path = self._path(name)
