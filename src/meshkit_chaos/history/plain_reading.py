@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import os
 import sqlite3
 from collections.abc import Iterator
 from pathlib import Path
@@ -26,9 +27,7 @@ def read_plainly(index: Path, store: Store) -> Iterator[PlainHistory | None]:
     """None where the file is missing, unreadable or of another schema: opening it for writing migrates it, or says why not."""
     with contextlib.ExitStack() as held:
         try:
-            connection = sqlite3.connect(f"{index.absolute().as_uri()}?mode=rw", uri=True, isolation_level=None)
-            held.callback(connection.close)
-            connection.executescript("PRAGMA query_only = ON; BEGIN")  # `mode=ro` would leave the files of the WAL behind
+            connection = held.enter_context(_connected(index.resolve()))
             current = sql.column(connection, "SELECT version_num FROM alembic_version") == [layout.HEAD]
         except sqlite3.Error:
             current = False
@@ -40,3 +39,22 @@ def read_plainly(index: Path, store: Store) -> Iterator[PlainHistory | None]:
                 raise HistoryProblem(f"the history in {index} cannot be used: {error}", hint=hint) from error
             return
     yield None
+
+
+@contextlib.contextmanager
+def _connected(index: Path) -> Iterator[sqlite3.Connection]:
+    """SQLite keeps its locks in files beside the index. Where there are none and we may make none, we read without."""
+    unlocked = (
+        os.access(index, os.R_OK, effective_ids=True)
+        and not os.access(index.parent, os.W_OK, effective_ids=True)
+        and not Path(f"{index}-wal").exists()
+    )
+    written = index.stat().st_mtime_ns if unlocked else None
+    how = "immutable=1" if unlocked else "mode=rw"  # `mode=ro` would leave the files of the WAL behind
+    with contextlib.closing(sqlite3.connect(f"{index.as_uri()}?{how}", uri=True, isolation_level=None)) as connection:
+        connection.executescript("PRAGMA query_only = ON; BEGIN")
+        try:
+            yield connection
+        finally:
+            if unlocked and index.stat().st_mtime_ns != written:
+                raise HistoryProblem(f"the history in {index} changed while it was read", hint="ask again")

@@ -1,0 +1,53 @@
+"""A history in a folder that may only be read, such as a mounted cache or another user's."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import tempfile
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from meshkit_chaos.errors import HistoryProblem
+from meshkit_chaos.history.database import open_sqlite
+from meshkit_chaos.history.file_store import FolderStore
+from meshkit_chaos.history.plain_reading import PlainHistory, read_plainly
+
+NOBODY = 65534
+
+
+@pytest.fixture
+def index() -> Iterator[Path]:
+    with tempfile.TemporaryDirectory(dir="/tmp") as folder:  # other users cannot enter pytest's folders
+        file = Path(folder) / "index.sqlite"
+        open_sqlite(file).close()
+        file.chmod(0o444)
+        file.parent.chmod(0o555)
+        yield file
+
+
+@contextlib.contextmanager
+def unprivileged(index: Path) -> Iterator[PlainHistory | None]:
+    user = os.geteuid()
+    with contextlib.ExitStack() as held:
+        os.seteuid(user or NOBODY)
+        try:
+            history = held.enter_context(read_plainly(index, FolderStore(index.parent)))
+        finally:
+            os.seteuid(user)
+        yield history
+
+
+def test_it_is_read(index: Path) -> None:
+    """Although SQLite cannot make the files of its locks there."""
+    with unprivileged(index) as history:
+        assert history is not None
+        assert history.invocations() == ()
+
+
+def test_what_was_read_while_its_owner_wrote_is_refused(index: Path) -> None:
+    """Without locks it may be half of one state and half of another."""
+    with pytest.raises(HistoryProblem, match="changed while it was read"), unprivileged(index):
+        os.utime(index, ns=(0, 0))
