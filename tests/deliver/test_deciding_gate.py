@@ -172,3 +172,20 @@ def test_who_is_told_of_a_closed_gate_follows_from_what_blocks() -> None:
     mine = history(result("fail", owner="mesh-team"))
     actions = decide_gate(BLOCKED, history=mine, deliveries=(), routing=world.routing, now=NOW)
     assert [one.reason for one in actions] == ["the gate is closed; owner mesh-team; route ours"]
+
+
+def test_a_silent_cluster_is_told_beside_the_whole_nightly() -> None:
+    """That one cluster is known to be silent does not make it less urgent when all of them are."""
+    world, reader, nightly = World(), history(), structs.replace(NIGHTLY, clusters=("eu", "us"))
+    told = []
+    for day, clusters in enumerate((["us"], [], ["eu", "us"])):
+        for name in clusters:
+            one = result("pass", hours=5 - 24 * day, invocation=f"{name}{day}", subject={"branch": "main", "cluster": name})
+            reader.add(history(one).invocations()[0], [one])
+        actions = decide_nightly(nightly, history=reader, deliveries=world.told, routing=world.routing, now=NOW + day * DAY)
+        world.take(actions)
+        world.deliver(NOW + day * DAY)
+        told.append([one.occasion for one in actions if one.channel == "chat"])
+    assert told == [["nightly-missing"], ["nightly-missing"], ["recovered", "recovered"]]
+    assert world.sent()[0].message.title.endswith("is missing in eu")
+    assert nightly_standing(nightly, history=reader, deliveries=(), now=NOW).endswith("is missing in eu")

@@ -116,7 +116,7 @@ def test_instants_are_exact(text: str, ns: int) -> None:
     assert instant_ns(text) == ns
 
 
-@pytest.mark.parametrize("text", ["2026-13-01", "2026-11-24T10:00", "24.11.2026", "", "2026-11-24 10:00Z", "tomorrow"])
+@pytest.mark.parametrize("text", ["2026-13-01", "2026-11-24T10:00", "24.11.2026", "", "2026-11-24 10:00", "tomorrow"])
 def test_what_is_no_instant_is_refused(text: str) -> None:
     """No zone, no such month, another order: refused with what was expected."""
     with pytest.raises(ValueError, match=r"instant|month"):
@@ -131,3 +131,9 @@ def test_nobody_approves_an_own_override_by_another_spelling(approver: str) -> N
     text = (HERE / "bad" / "mc312-self-overrides.yaml").read_text(encoding="utf-8")
     text = text.replace("author: ann, approver: Ann", f'author: Ann Lee, approver: "{approver}"')
     assert "MC312" in {problem.rule for problem in load_overrides(text.encode(), path="x.yaml", now=NOW).problems}
+
+
+@pytest.mark.parametrize("written", ["2026-12-01 18:00:00Z", "2026-12-01 19:00:00+01:00", "2026-12-01T19:00:00+0100"])
+def test_an_instant_is_read_as_other_programs_write_it(written: str) -> None:
+    """With a blank for the T, or a zone without its colon."""
+    assert instant_ns(written) == instant_ns("2026-12-01T18:00:00Z")

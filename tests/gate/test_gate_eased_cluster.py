@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 from command_lines import command, write_documents
-from gate_repository import POLICY, TOO_STRICT, begun, committed
+from gate_repository import POLICY, TOO_STRICT, accepted, begun, committed
 
 
 def test_a_later_cluster_does_not_cover_for_one_that_was_asked_less(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -23,3 +23,39 @@ def test_a_later_cluster_does_not_cover_for_one_that_was_asked_less(tmp_path: Pa
     ended = command("gate", "check", "--subject", "commit=c1", "--policy-ref", "main")
     assert ended.code == 2, ended.out
     assert "cluster eu: converge-one-leader, within: 500 ms →" in ended.out
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("second", ["eu", "us"])
+def test_a_time_beyond_the_protected_limit_stays(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, second: str) -> None:
+    """It passed by a raised limit. No honest pass makes up for that, there or elsewhere; an override does."""
+    begun(tmp_path, monkeypatch)
+    command("init", "--simulated", "mesh")
+    file, mesh = Path("mesh/chaos-scenarios.yaml"), Path("mesh/simulated-mesh.yaml")
+    scenarios, members = file.read_text(encoding="utf-8"), mesh.read_text(encoding="utf-8")
+    for cluster, within, election in (("eu", "9s", "3s"), (second, "2s", "1s")):
+        file.write_text(scenarios.replace("within: 5s", f"within: {within}", 1), encoding="utf-8")
+        mesh.write_text(members.replace("1500ms", election), encoding="utf-8")
+        out = Path("results") / within
+        command("run", "--file", file, "--out", out, "--seed", 1, "--subject", "commit=c1", "--subject", f"cluster={cluster}")
+        command("history", "import", out)
+    committed("two seconds")
+    check = ("gate", "check", "--subject", "commit=c1", "--policy-ref", "main", "--overrides-ref", "main")
+    ended = command(*check)
+    assert ended.code == 2, ended.out
+    assert "cluster eu: converge-one-leader, within: 2 s → 9 s" in ended.out
+    assert "fix it and test the new build" in ended.out
+    accepted()
+    committed("an override")
+    assert command(*check).code == 0
+
+
+@pytest.mark.slow
+def test_compare_shows_the_cluster_that_failed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Although another one passed with the same build afterwards."""
+    begun(tmp_path, monkeypatch)
+    for cluster, text in (("eu", TOO_STRICT), ("us", None)):
+        file = write_documents(Path("docs"), text)
+        command("run", "--file", file, "--out", cluster, "--subject", "commit=c1", "--subject", f"cluster={cluster}")
+        command("history", "import", cluster)
+    assert "pass became fail" in command("history", "compare", "cluster=us", "commit=c1").out

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from itertools import product
 
 from meshkit_chaos.clock import minute
 from meshkit_chaos.deliver.action import Action, Delivery, Occasion, Ticket
@@ -19,13 +20,14 @@ from meshkit_chaos.deliver.settings import Routing
 from meshkit_chaos.deliver.threads import Thread, opened, threads
 from meshkit_chaos.gate.evidence import SLACK
 from meshkit_chaos.gate.policy import Nightly
-from meshkit_chaos.gate.schedule import expected
+from meshkit_chaos.gate.schedule import expected, silent_clusters
 from meshkit_chaos.history.model import HistoryReader, PastInvocation
+from meshkit_chaos.judge.phrases import listed
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _NightlyView:
-    """One channel, and the nightly that was expected at ``at`` (as ``now`` in wall-clock ns)."""
+    """One channel, and the nightly that was expected at ``at`` (as ``now`` in wall-clock ns). ``silent``: clusters."""
 
     routing: Routing
     channel: Channel
@@ -34,6 +36,7 @@ class _NightlyView:
     cause: Cause
     at: int
     now: int
+    silent: tuple[str, ...]
 
     @property
     def reason(self) -> str:
@@ -43,14 +46,17 @@ class _NightlyView:
 def nightly_standing(nightly: Nightly, *, history: HistoryReader, deliveries: Sequence[Delivery], now: int) -> str:
     """A sentence that says whether the last scheduled nightly came, and when people were notified if it did not."""
     at = expected(nightly, now=now)
-    if at is None or _arrived(nightly, at, history, now=now):
+    came = _arrived(nightly, at, history, now=now) if at is not None else []
+    silent = silent_clusters(nightly, came)
+    if at is None or (came and not silent):
         return "no nightly is missing"
-    mine = [one.action for one in deliveries if one.action.causes == (_cause(nightly),)]
+    where = f" in {listed(silent)}" if silent else ""
+    mine = [one.action for one in deliveries if one.action.causes == (_cause(nightly, in_part=bool(silent)),)]
     begun = max((one.at for one in mine if one.occasion == "nightly-missing"), default=None)
     ended = max((one.at for one in mine if one.occasion == "recovered"), default=0)
     if begun is None or begun < ended:
-        return f"the nightly of {minute(at)} is missing"
-    return f"the nightly of {minute(at)} is still missing, told on {minute(begun)}"
+        return f"the nightly of {minute(at)} is missing{where}"
+    return f"the nightly of {minute(at)} is still missing{where}, told on {minute(begun)}"
 
 
 def decide_nightly(
@@ -62,12 +68,14 @@ def decide_nightly(
         return ()
     known = {one.action.key for one in deliveries}
     came = _arrived(nightly, at, history, now=now)
-    cause = _cause(nightly)
     found: list[Action] = []
-    for channel in routing.channels:
+    for channel, in_part in product(routing.channels, (False, True) if came else (False,)):
+        cause, silent = _cause(nightly, in_part=in_part), silent_clusters(nightly, came) if in_part else ()
         thread = opened(cause.key, threads(deliveries, channel.id))
-        view = _NightlyView(routing=routing, channel=channel, nightly=nightly, thread=thread, cause=cause, at=at, now=now)
-        found += _came(view, came[-1]) if came else _missing(view, history)
+        view = _NightlyView(
+            routing=routing, channel=channel, nightly=nightly, thread=thread, cause=cause, at=at, now=now, silent=silent
+        )
+        found += _came(view, came[-1]) if came and not silent else _missing(view, history)
     return tuple(one for one in found if one.key not in known)
 
 
@@ -75,9 +83,13 @@ def _arrived(nightly: Nightly, at: int, history: HistoryReader, *, now: int) -> 
     return [one for one in history.invocations(since=at - SLACK.ns, before=now + 1) if _is(one, nightly)]
 
 
-def _cause(nightly: Nightly) -> Cause:
+def _cause(nightly: Nightly, *, in_part: bool) -> Cause:
+    """Silent clusters have a thread of their own, so that a night without any is still told at once."""
     pairs = " ".join(f"{key}={value}" for key, value in sorted(nightly.subject.items()))
-    return Cause(kind="nightly-missing", shared=f"{nightly.cron} {nightly.timezone} {pairs}".rstrip())
+    return Cause(
+        kind="nightly-missing",
+        shared=f"{nightly.cron} {nightly.timezone} {pairs}".rstrip() + (" in some clusters" if in_part else ""),
+    )
 
 
 def _is(one: PastInvocation, nightly: Nightly) -> bool:
@@ -90,7 +102,7 @@ def _missing(view: _NightlyView, history: HistoryReader) -> Iterator[Action]:
     again = view.thread.open
     due = view.thread.next_due(view.routing.rules.digest_every) if again else 0
     newest = next((one for one in history.invocations(before=view.at) if _is(one, view.nightly)), None)
-    message = nightly_missing(view.routing, view.cause, view.nightly, expected=view.at, newest=newest)
+    message = nightly_missing(view.routing, view.cause, view.nightly, expected=view.at, newest=newest, silent=view.silent)
     why = f"the nightly of {minute(view.at)} did not come within {view.nightly.grace}"
     ticket = Ticket(wish="failing", failed_at=view.at)
     occasion: Occasion = "still-failing" if again else "nightly-missing"

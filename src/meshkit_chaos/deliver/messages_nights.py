@@ -214,14 +214,22 @@ def clean_again(routing: Routing, cause: Cause, result: PastScenario, *, begun: 
 
 
 def nightly_missing(
-    routing: Routing, cause: Cause, nightly: Nightly, *, expected: int, newest: PastInvocation | None
+    routing: Routing,
+    cause: Cause,
+    nightly: Nightly,
+    *,
+    expected: int,
+    newest: PastInvocation | None,
+    silent: Sequence[str] = (),
 ) -> Message:
-    """What was scheduled did not come: nothing is known of this night."""
+    """What was scheduled did not come: not at all, or not from the ``silent`` clusters."""
     seen = f"The last one came on {minute(newest.at)}." if newest else "None ever came."
+    where = f" in {listed(silent)}" if silent else ""
+    known = "Other clusters reported." if silent else f"{seen} Nothing is known of this night."
     asked = ", ".join(f"{key}={value}" for key, value in nightly.subject.items())
     return Message(
-        title=line(f"{routing.project}: the nightly of {minute(expected)} is missing", 200),
-        lead=line(f"Nothing came within {nightly.grace} of its time. {seen} Nothing is known of this night."),
+        title=line(f"{routing.project}: the nightly of {minute(expected)} is missing{where}", 200),
+        lead=line(f"Nothing came within {nightly.grace} of its time{where}. {known}"),
         tone="unsure",
         facts=facts((("schedule", f"{nightly.cron} ({nightly.timezone})"), ("subject", asked))),
         links=dashboard(routing),

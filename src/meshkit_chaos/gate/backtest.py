@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from msgspec import Struct
 
@@ -13,6 +13,7 @@ from meshkit_chaos.gate.evidence import gather
 from meshkit_chaos.gate.policy import Policy
 from meshkit_chaos.gate.standing import Forms
 from meshkit_chaos.gate.subject import Subject
+from meshkit_chaos.history.clusters import build_of, cluster_of, same_round
 from meshkit_chaos.history.memory import AsOf
 from meshkit_chaos.history.model import Ask, HistoryReader, PastInvocation
 from meshkit_chaos.judge.phrases import counted
@@ -55,7 +56,7 @@ def backtest(
 ) -> Backtest:
     """Replay a policy, without overrides, over every invocation of a span. ``forms``: tells what each branch had then."""
     replayed, unknown = [], 0
-    for invocation in reversed(reader.invocations(since=since, before=before)):
+    for invocation in reversed(_last_of_rounds(reader.invocations(since=since, before=before))):
         subject = _subject(reader, invocation)
         if not subject.known(policy.match):
             unknown += 1
@@ -72,6 +73,19 @@ def backtest(
             Replayed(invocation=invocation.invocation, at=invocation.at, subject=invocation.subject, decision=decision)
         )
     return Backtest(replayed=tuple(replayed), unknown=unknown)
+
+
+def _last_of_rounds(invocations: Iterable[PastInvocation]) -> list[PastInvocation]:
+    """Newest first. Where a build fans out to clusters, the gate is asked once, after the last of them."""
+    found = []
+    last: dict[frozenset[tuple[str, str]], PastInvocation] = {}
+    for one in invocations:
+        build = frozenset(build_of(one).items())
+        later = last.get(build)
+        if later is None or cluster_of(one) in ("", cluster_of(later)) or not same_round(one, later):
+            last[build] = one
+            found.append(one)
+    return found
 
 
 def _subject(reader: HistoryReader, invocation: PastInvocation) -> Subject:

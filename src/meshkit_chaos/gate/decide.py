@@ -32,7 +32,7 @@ from meshkit_chaos.gate.policy import Policy, Requirement
 from meshkit_chaos.gate.renewals import needs_second
 from meshkit_chaos.gate.seldom import failed_nights, limit_of
 from meshkit_chaos.gate.subject import Subject
-from meshkit_chaos.gate.waiving import RefusedOverride, accepts, accepts_nights, covers, identity, refusal
+from meshkit_chaos.gate.waiving import RefusedOverride, accepts, accepts_nights, beyond_raised_limit, covers, identity, refusal
 from meshkit_chaos.judge.phrases import counted, listed, say_share
 from meshkit_chaos.slo import Duration
 
@@ -53,7 +53,7 @@ def decide(
     )
     items = [item for asked in evidence.asked for item in _requirement(asked, evidence, policy, waiving=waiving, now=now)]
     items += _whole_policy(policy, evidence, subject, now=now)
-    if not any(item.mode == "blocking" and item.scenario for item in items):
+    if not any(item.mode == "blocking" and item.requirement for item in items):
         items.append(_of_policy("nothing-blocking", "nothing is required in blocking mode", remedy="mode: blocking"))
     blocking = [item for item in items if item.blocks]
     exit_code = OPEN if not blocking else BLOCKED if any(item.code in EVIDENCE for item in blocking) else UNPROVEN
@@ -112,6 +112,7 @@ class _Waiving:
             if entry.scenario != about.scenario or not self._wanted(entry, about) or entry.objective in waivers:
                 continue
             why = refusal(entry, self.file, self.subject, now=self.now, checked=self.checked) or accepts(entry, about.every)
+            why = why or beyond_raised_limit(entry, about.own, about.eased)
             if why is None:
                 waivers[entry.objective] = entry
                 self.used.add(entry.id)
@@ -187,12 +188,14 @@ def _whole_policy(policy: Policy, evidence: Evidence, subject: Subject, *, now: 
     if not subject.known(policy.match):
         option = "--subject commit=…" if policy.match == "commit" else "--digest FILE"
         yield _of_policy("subject-unknown", f"match: {policy.match} needs {option}", remedy=f"give {option}")
-    if policy.nightly is not None and not evidence.nightly_came:
+    if policy.nightly is not None and (evidence.nightly_silent or not evidence.nightly_came):
         when = (
             "the schedule has no past" if evidence.nightly_expected is None else f"expected {minute(evidence.nightly_expected)}"
         )
-        sentence = f"the nightly did not happen: {when}, and none came since"
-        pairs = "".join(f" --subject {shlex.quote(f'{key}={value}')}" for key, value in policy.nightly.subject.items())
+        where = f" in {listed(evidence.nightly_silent)}" if evidence.nightly_silent else ""
+        sentence = f"the nightly did not happen{where}: {when}, and none came since"
+        stated = policy.nightly.subject | ({"cluster": evidence.nightly_silent[0]} if where else {})
+        pairs = "".join(f" --subject {shlex.quote(f'{key}={value}')}" for key, value in stated.items())
         remedy = f"see why it did not start; run it by hand now, with `meshkit-chaos run{pairs} …`, or wait for the next one"
         yield _of_policy("nightly-missing", sentence, remedy=remedy)
     for module, within in policy.exercised_within.items():

@@ -22,12 +22,13 @@ from meshkit_chaos.slo import Band, Duration, Indicator, Objective
 class Easing(Struct, frozen=True, kw_only=True):
     """One point at which less is demanded. ``objective``: whose limit was raised, and nothing else; empty for all the rest.
 
-    ``limit``: the one that stands, in ns; None: it is about no time.
+    ``limit``: the one that stands, in ns; None: it is about no time. ``missed``: a run surely took longer than that.
     """
 
     sentence: str
     objective: str = ""
     limit: int | None = None
+    missed: bool = False
 
 
 class Eased(Struct, frozen=True, kw_only=True):

@@ -13,7 +13,7 @@ from meshkit_chaos.gate.mending import LATELY, spread
 from meshkit_chaos.gate.nights import first_of
 from meshkit_chaos.gate.overrides import is_glob
 from meshkit_chaos.gate.policy import Policy, Requirement
-from meshkit_chaos.gate.schedule import expected
+from meshkit_chaos.gate.schedule import expected, silent_clusters
 from meshkit_chaos.gate.selecting import exercises, only_simulated, selected
 from meshkit_chaos.gate.subject import LEAST, Subject
 from meshkit_chaos.history.clusters import cluster_of, only_in
@@ -35,6 +35,7 @@ _WHOLE: Final = 40
 EARLIER: Final = 5
 """Where history has nothing of a protected branch: so many results of earlier builds say how a scenario usually is."""
 BASELINE_RESULTS: Final = 200
+BASELINE_IN_CLUSTER: Final = 30
 EXERCISED_BY_CLASS: Final = 30
 """And so many for when a module was last under a fault in an environment of the policy's class."""
 
@@ -52,7 +53,8 @@ class Evidence(Struct, frozen=True, kw_only=True):
     nothing and tells since when. ``baseline``: candidates, newest first.
 
     ``exercised``: by module, when it was last under a fault; None: never. ``nightly``: the instant at which one was expected,
-    and the invocation that came. ``seen_failing``: scenarios that failed at least once. ``set_aside``: results of the subject
+    whether it came, and the clusters from which it did not.
+    ``seen_failing``: scenarios that failed at least once. ``set_aside``: results of the subject
     that people marked as invalid. ``simulated``: invocations of the subject in which members were simulated.
     ``eased``: scenarios of which the subject demands less than is demanded on the protected branch; ``unread``: those whose
     record, which tells what was demanded, cannot be read. ``against``: failures that
@@ -70,6 +72,7 @@ class Evidence(Struct, frozen=True, kw_only=True):
     exercised: dict[str, int | None]
     nightly_expected: int | None
     nightly_came: bool
+    nightly_silent: tuple[str, ...] = ()
     seen_failing: frozenset[str]
     set_aside: dict[str, tuple[PastScenario, ...]] = {}
     simulated: frozenset[str] = frozenset()
@@ -97,13 +100,14 @@ def gather(reader: HistoryReader, policy: Policy, subject: Subject, *, now: int)
     every = tuple(dict.fromkeys(name for one in asked for name in one.scenarios))
     renamed = other_names(labelled)
     names = {name: renamed[name] for name in every if name in renamed}
-    failing = _failing(reader, _with_others(every, names))
+    failing = _failing(reader, policy, _with_others(every, names))
     found = _of_subject(reader, policy, subject, by_commit=by_commit, failing=failing, scenarios=every, now=now)
     tested = _by_scenario(one for one in found if one.counts)
     against = held_against(subject, policy.match, found=found, pruned=pruned, failing=failing, names=names)
     suspects = tuple(name for name in every if name in against or not _plainly_good(tested.get(name, ())))
     failed = {one.scenario for one in (*failing, *pruned)}
     at = expected(policy.nightly, now=now) if policy.nightly else None
+    came = _nightlies(reader, policy, at, now=now)
     return Evidence(
         asked=asked,
         tested=tested,
@@ -113,7 +117,8 @@ def gather(reader: HistoryReader, policy: Policy, subject: Subject, *, now: int)
         baseline=_baseline(reader, policy, subject, asked=asked, now=now),
         exercised=_exercised(reader, policy, known, now=now),
         nightly_expected=at,
-        nightly_came=at is not None and _came(reader, policy, at, now=now),
+        nightly_came=bool(came),
+        nightly_silent=silent_clusters(policy.nightly, came) if policy.nightly else (),
         seen_failing=frozenset(name for name in every if not failed.isdisjoint((name, *names.get(name, ())))),
         simulated=frozenset(one.invocation for one in found if one.simulated),
         against=against,
@@ -193,11 +198,13 @@ def _labelled(reader: HistoryReader, policy: Policy, known: tuple[PastScenario, 
         yield from reader.results(Ask(scenarios=out, newest=EARLIER, invalidated=True))
 
 
-def _failing(reader: HistoryReader, scenarios: tuple[str, ...]) -> tuple[PastScenario, ...]:
+def _failing(reader: HistoryReader, policy: Policy, scenarios: tuple[str, ...]) -> tuple[PastScenario, ...]:
     """Failures of each scenario: one tells that it can fail; by digest any of them may be of the subject."""
     if not scenarios:
         return ()
-    return reader.results(Ask(scenarios=scenarios, verdicts=("fail",), newest=FAILURES, invalidated=True))
+    return reader.results(
+        Ask(scenarios=scenarios, verdicts=("fail",), newest=FAILURES * policy.cluster_count, invalidated=True)
+    )
 
 
 def _unknown(recent: tuple[PastInvocation, ...], subject: Subject, known: set[str]) -> tuple[str, ...]:
@@ -236,8 +243,9 @@ def _of_subject(
     candidates = {(one.invocation, one.scenario): one for one in by_commit}
     if policy.match == "digest" and scenarios:
         since = _horizon(policy, now)
-        clusters = len({name for one in policy.requirements for name in one.clusters}) or 1
-        recent = reader.results(Ask(scenarios=scenarios, since=since, newest=BY_DIGEST * clusters, invalidated=True))
+        recent = reader.results(
+            Ask(scenarios=scenarios, since=since, newest=BY_DIGEST * policy.cluster_count, invalidated=True)
+        )
         candidates |= {(one.invocation, one.scenario): one for one in (*recent, *failing)}
     own = {one.invocation for one in candidates.values() if subject.tested_by(one, policy.match)}
     announced = {one.invocation for one in by_commit} | own
@@ -278,9 +286,9 @@ def _baseline(
         return {}
     rules = policy.regression.baseline
     before = now - rules.lag.ns if rules.until is None else min(rules.until, now - rules.lag.ns)
-    found = reader.results(
-        Ask(scenarios=compared, subject=rules.subject, verdicts=("pass", "fail"), before=before, newest=BASELINE_RESULTS)
-    )
+    ask = Ask(scenarios=compared, subject=rules.subject, verdicts=("pass", "fail"), before=before, newest=BASELINE_RESULTS)
+    asks = (ask, *(only_in(name, structs.replace(ask, newest=BASELINE_IN_CLUSTER)) for name in policy.compared_clusters))
+    found = {(one.invocation, one.scenario): one for each in asks for one in reader.results(each)}.values()
     return _by_scenario(one for one in found if not subject.tested_by(one, policy.match))
 
 
@@ -309,11 +317,12 @@ def _last_seen(reader: HistoryReader, scenarios: tuple[str, ...], policy: Policy
     return max((one.at for one in decided if exercises(policy, one)), default=None)
 
 
-def _came(reader: HistoryReader, policy: Policy, at: int, *, now: int) -> bool:
-    """Whether it came, or a later one did: late, by hand, or in the next night, it says as much of the mesh."""
-    assert policy.nightly is not None
+def _nightlies(reader: HistoryReader, policy: Policy, at: int | None, *, now: int) -> list[PastInvocation]:
+    """The expected one, and later ones: late, by hand, or in the next night, it says as much of the mesh."""
+    if policy.nightly is None or at is None:
+        return []
     held = reader.invocations(since=at - SLACK.ns, before=now + SLACK.ns)
-    return any(policy.nightly.subject.items() <= one.subject.items() for one in held)
+    return [one for one in held if policy.nightly.subject.items() <= one.subject.items()]
 
 
 SLACK: Final = Duration.parse("5m")

@@ -45,7 +45,7 @@ Whole = Annotated[int, Field(ge=1, le=1000)]
 Names = Annotated[list[Line], Field(min_length=1)]
 Simulated = Literal["accepted", "refused"]
 Pairs = Annotated[dict[Line, Line], Field(min_length=1)]
-_DAY_OR_INSTANT: Final = re.compile(r"\d{4}-\d\d-\d\d(T\d\d:\d\d(:\d\d(\.\d+)?)?(Z|[+-]\d\d:\d\d))?")
+_DAY_OR_INSTANT: Final = re.compile(r"\d{4}-\d\d-\d\d([T ]\d\d:\d\d(:\d\d(\.\d+)?)?(Z|[+-]\d\d:?\d\d))?")
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 
 
@@ -68,7 +68,7 @@ def _instant(value: Any) -> int:
 
 
 Instant = Annotated[
-    int, PlainValidator(_instant), Looks("instant", type="string", pattern=r"^[0-9]{4}-[0-9]{2}-[0-9]{2}(T.+)?$")
+    int, PlainValidator(_instant), Looks("instant", type="string", pattern=r"^[0-9]{4}-[0-9]{2}-[0-9]{2}([T ].+)?$")
 ]
 
 
@@ -127,6 +127,9 @@ class NightlyText(Strict):
     subject: Pairs | None = key(
         "Only an invocation with these pairs in its subject counts.", Nightly.subject, examples=[{"trigger": "nightly"}]
     )
+    clusters: Names | None = key(
+        "One is expected from each of these. Without it any cluster's will do.", examples=[["eu-1", "us-1"]]
+    )
 
 
 class FailuresText(Strict):
@@ -156,7 +159,7 @@ class RequirementText(Strict):
     fresh: Span | None = key("How old a result may be.")
     runs: Whole | None = key("So many runs of a scenario must have passed.")
     mode: Mode | None = key("`shadow` reports and neither blocks nor opens.")
-    regression: Literal["on", "off"] | None = key("Whether it is compared with earlier releases, too.")
+    regression: Literal["on", "off"] | None = key("Whether it is compared with earlier releases, too. By default it is not.")
     simulated: Simulated | None = key("Whether results of a simulated mesh count.")
     failures: FailuresText | None = key(
         "How often it may have failed in the last nights, on the subject's branch.", examples=[{"at_most": 1, "nights": 10}]

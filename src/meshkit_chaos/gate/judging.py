@@ -7,31 +7,30 @@ result must be a pass, and fresh, and enough runs must have passed. Nothing that
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from dataclasses import replace
 from typing import Final
 
 from msgspec import structs
 
 from meshkit_chaos.clock import minute
+from meshkit_chaos.gate.baselines import ComparedObjective, compared_objective
 from meshkit_chaos.gate.cases import RequiredScenario, acceptable, explained, good, item_of, simply_good, whole
-from meshkit_chaos.gate.comparing import compare, new_sample, objective_of, releases
+from meshkit_chaos.gate.comparing import objective_of
 from meshkit_chaos.gate.decision import Code, Comparison, Item, Sighting
 from meshkit_chaos.gate.demands import Eased
-from meshkit_chaos.gate.enough import what_lacks
 from meshkit_chaos.gate.evidence import SLACK, Evidence
 from meshkit_chaos.gate.overrides import Override
-from meshkit_chaos.gate.policy import Policy, Regression
+from meshkit_chaos.gate.policy import Policy
 from meshkit_chaos.gate.remedies import measured_command, override_command
 from meshkit_chaos.gate.seldom import seldom_accepted, too_often
 from meshkit_chaos.gate.selecting import in_class, only_simulated
 from meshkit_chaos.gate.sightings import sightings
-from meshkit_chaos.history.clusters import cluster_of, with_cluster
+from meshkit_chaos.history.clusters import by_cluster, cluster_of, with_cluster
 from meshkit_chaos.history.model import PastRun, PastScenario
-from meshkit_chaos.history.striking import struck_alike, windows_of
 from meshkit_chaos.judge.phrases import counted, listed
 from meshkit_chaos.judge.verdict import VerdictName, worst
-from meshkit_chaos.slo import Duration, Ratio
+from meshkit_chaos.slo import Duration
 
 _AGAIN: Final = "run it again for this subject, and import the results"
 
@@ -39,7 +38,10 @@ _AGAIN: Final = "run it again for this subject, and import the results"
 def judged(about: RequiredScenario, evidence: Evidence, policy: Policy) -> Item:
     """The item of one required scenario."""
     item = (_failed(about) if about.against else None) or _absent(about) or _failed(about) or _undecided(about)
-    item = item or _unproven(about) or _less_demanded(about) or too_often(about, policy) or _not_in_each_cluster(about)
+    item = item or _unproven(about) or _less_demanded(about) or too_often(about, policy)
+    if item is None and (lacking := _lacking_clusters(about)):
+        item = _not_in_each_cluster(about, lacking)
+        about = replace(about, trail=tuple(by_cluster(about.trail).get(next(iter(lacking)), ())))
     if item is None:
         item = seldom_accepted(_compared(about, evidence, policy), about)
     first_bad, last_good = sightings(about, item.code)
@@ -126,6 +128,8 @@ def _failed(about: RequiredScenario) -> Item | None:
         itself = result.verdict == "fail" and not about.requirement.objectives and not explained(about, result)
         if bad or itself:
             sentence = with_cluster(result, f"{why}{_told(result, bad)}")
+            others = {cluster_of(one) for one in about.every if one.verdict == "fail"} - {"", cluster_of(result)}
+            sentence += f"; it failed in {listed(sorted(others))}, too" if others else ""
             return item_of(about, "failed", sentence, remedy=_remedy(about, result, bad), verdict="fail")
     return None
 
@@ -193,17 +197,20 @@ def _unproven(about: RequiredScenario) -> Item | None:
     return None
 
 
-def _not_in_each_cluster(about: RequiredScenario) -> Item | None:
+def _lacking_clusters(about: RequiredScenario) -> dict[str, Item]:
     """A pass in one cluster does not make up for another whose job never ended, or proved nothing."""
     lacking: dict[str, Item] = {}
+    own = by_cluster(about.own)
     for cluster in about.requirement.clusters:
-        there = replace(about, own=tuple(one for one in about.own if cluster_of(one) == cluster))
+        there = replace(about, own=tuple(own.get(cluster, ())))
         if not there.own:
             lacking[cluster] = item_of(about, "missing", "no result of this subject")
         elif item := _undecided(there) or _unproven(there):
             lacking[cluster] = item
-    if not lacking:
-        return None
+    return lacking
+
+
+def _not_in_each_cluster(about: RequiredScenario, lacking: dict[str, Item]) -> Item:
     first, *others = lacking
     more = f"; no pass from {listed(others)} either" if others else ""
     unnamed = sorted(set(map(cluster_of, about.own)) - {"", *about.requirement.clusters})
@@ -229,9 +236,11 @@ def _less_demanded(about: RequiredScenario) -> Item | None:
         return None
     sentence = f"it passed, and demands less than {about.eased.than}: {'; '.join(one.sentence for one in eased)}"
     late = [one.objective for one in eased if one.objective and one.objective not in accepted]
-    commands = [measured_command(about, name) for name in late]
+    commands = [measured_command(about, name) for name in dict.fromkeys(late)]
     accept = f"; or accept the time that was measured: {'; and '.join(commands)}" if len(late) == len(eased) else ""
-    remedy = f"test this build again with the scenario as it stands there; or have the change reviewed and merged first{accept}"
+    missed = any(one.missed for one in eased)
+    again = "fix it and test the new build" if missed else "test this build again with the scenario as it stands there"
+    remedy = f"{again}; or have the change reviewed and merged first{accept}"
     return _with(
         item_of(about, "no-objective", sentence, remedy=remedy, verdict="pass"), eased=tuple(one.sentence for one in eased)
     )
@@ -265,38 +274,17 @@ def _compared(about: RequiredScenario, evidence: Evidence, policy: Policy) -> It
     if silent:
         sentence = f"its result of {minute(silent[0].at)} decided nothing, and a comparison takes every result"
         return item_of(about, "inconclusive", sentence, remedy="mark that result as invalid, with the reason")
-    earlier = [one for one in evidence.baseline.get(about.scenario, ()) if _comparable(about, one)]
-    found = {name: _of_objective(about, name, earlier, rules) for name in about.wanted(result)}
+    earlier = [one for one in evidence.baseline.get(about.scenario, ()) if in_class(about.requirement, one)]
+    found = {name: compared_objective(about, name, earlier, rules) for name in about.wanted(result)}
     return _verdict_of(base, about, policy, found=found)
 
 
 def _longer_accepted(base: Item, about: RequiredScenario, eased: Eased) -> Item:
     """A time beyond the limit of the protected branch passed by the build's own, and somebody accepted it."""
-    fresh = [about.standby[one.objective] for one in eased.easings if one.objective in about.standby]
+    fresh = [entry for name, entry in about.standby.items() if any(one.objective == name for one in eased.easings)]
     told = "; ".join(f"{entry.objective} {entry.accept}, by {entry.approver}" for entry in fresh)
     sentence = f"beyond its limit {eased.than}, accepted by override: {told}" if fresh else base.sentence
     return _with(base, code="waived", sentence=sentence, overrides=(*base.overrides, *(entry.id for entry in fresh)))
-
-
-def _comparable(about: RequiredScenario, earlier: PastScenario) -> bool:
-    """Of the very same class as the subject's newest result, not only of one that the policy allows."""
-    return in_class(about.requirement, earlier) and about.own[0].environment_class == earlier.environment_class
-
-
-def _of_objective(
-    about: RequiredScenario, name: str, earlier: Sequence[PastScenario], rules: Regression
-) -> tuple[Comparison, ...]:
-    """Runs are compared with those that struck in the same window; the level is shared out over all windows.
-
-    Those whose moment was chosen are compared with none.
-    """
-    windows = [window for window in windows_of(about.own) if window >= 0]
-    shared = structs.replace(rules, false_alarms=Ratio(rules.false_alarms.value / max(1, len(windows))))
-    found: list[Comparison] = []
-    for window in windows:
-        new = new_sample(struck_alike(about.own, window), name, failures_count_as_times=name in about.waivers)
-        found += compare(name, new=new, earlier=releases(struck_alike(earlier, window), rules.baseline), rules=shared)
-    return tuple(found)
 
 
 def _passed(about: RequiredScenario, result: PastScenario, used: list[str]) -> Item:
@@ -304,14 +292,16 @@ def _passed(about: RequiredScenario, result: PastScenario, used: list[str]) -> I
     if used:
         accepted = "; ".join(f"{name} {about.waivers[name].accept}, by {about.waivers[name].approver}" for name in used)
         item = item_of(about, "waived", f"accepted by override: {accepted}", verdict=result.verdict)
+    elif (clusters := len(about.requirement.clusters)) > 1:
+        item = item_of(about, "passed", f"it passed in each of {clusters} clusters", verdict="pass")
     else:
         item = item_of(about, "passed", result.sentence or "it passed", verdict="pass")
     return _with(item, overrides=tuple(about.waivers[name].id for name in used), notes=flaky)
 
 
-def _verdict_of(base: Item, about: RequiredScenario, policy: Policy, *, found: dict[str, tuple[Comparison, ...]]) -> Item:
+def _verdict_of(base: Item, about: RequiredScenario, policy: Policy, *, found: dict[str, ComparedObjective]) -> Item:
     assert policy.regression is not None
-    every = tuple(one for ones in found.values() for one in ones)
+    every = tuple(one for told in found.values() for one in told.comparisons)
     accepted = {one.objective: entry for one in every if one.worse and (entry := _accepting(about, one)) is not None}
     worse = [one for one in every if one.worse and _accepting(about, one) is None]
     if worse:
@@ -323,13 +313,15 @@ def _verdict_of(base: Item, about: RequiredScenario, policy: Policy, *, found: d
         ids = (*base.overrides, *(entry.id for entry in fresh))
         told = "; ".join(f"{entry.objective} {entry.accept}, by {entry.approver}" for entry in fresh)
         base = _with(base, code="waived", sentence=f"slower than before, accepted by override: {told}", overrides=ids)
-    unseen = [name for name, ones in found.items() if all(one.blind for one in ones)]
+    unseen = [name for name, told in found.items() if told.lacks]
     if unseen:
-        lacks = what_lacks(found[unseen[0]], about.own, policy.regression)
-        why = f"there is too little history to compare {listed(unseen)} with: {lacks}"
+        why = f"there is too little history to compare {listed(unseen)} with: {found[unseen[0]].lacks}"
         if policy.regression.until_baseline == "closed":
             return _with(base, code="no-baseline", sentence=why, remedy="until_baseline: absolute-only", comparisons=every)
         return _with(base, notes=(*base.notes, f"{why}: judged by its own limits only"), comparisons=every)
+    if pooled := dict.fromkeys(cluster for told in found.values() for cluster in told.pooled):
+        note = f"compared only together with other clusters, for want of runs: {listed(pooled)}"
+        base = _with(base, notes=(*base.notes, note))
     return _with(base, comparisons=every)
 
 

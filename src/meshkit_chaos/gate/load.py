@@ -20,6 +20,7 @@ from meshkit_chaos.gate.exact_tests import fisher_least, rank_needs
 from meshkit_chaos.gate.grammar import (
     AlternativeText,
     GateText,
+    NightlyText,
     OverridesText,
     OverrideText,
     RegressionText,
@@ -80,7 +81,7 @@ def _policy(text: GateText, *, path: str, digest: str) -> Policy:
         digest=digest,
         requirements=tuple(_requirement(one, text) for one in text.requirements),
         regression=_regression(text.regression) if text.regression else None,
-        nightly=filled(Nightly, text.nightly, cron=text.nightly.cron) if text.nightly else None,
+        nightly=_nightly(text.nightly) if text.nightly else None,
         simulated=text.simulated == "accepted",
     )
 
@@ -104,6 +105,10 @@ def _requirement(text: RequirementText, around: GateText) -> Requirement:
     )
 
 
+def _nightly(text: NightlyText) -> Nightly:
+    return filled(Nightly, text, cron=text.cron, clusters=tuple(text.clusters or ()))
+
+
 def _regression(text: RegressionText) -> Regression:
     baseline = filled(Baseline, text.baseline, subject=text.baseline.subject)
     return filled(Regression, text, baseline=baseline, alternative=filled(Alternative, text.alternative or AlternativeText()))
@@ -116,12 +121,17 @@ def _lint_policy(text: GateText, policy: Policy, *, at: At) -> None:
         if not (requirement.scenarios or requirement.tags or requirement.modules or requirement.severity):
             place.say("MC303", "this requirement selects nothing", hint='scenarios: ["*"] selects all')
         _lint_class(text.requirements[number].environment_class, at=place)
+        _lint_clusters(text.requirements[number].clusters or (), at=place)
         if requirement.regression:
             _lint_comparison(requirement, policy, at=place)
     _lint_class(text.environment_class, at=at)
     if all(requirement.mode == "shadow" for requirement in policy.requirements):
         at.say("MC301", "every requirement is in shadow: this gate never opens")
+    if policy.regression is not None and all(one.regression is None for one in text.requirements):
+        hint = "say `regression: on` in those that should be"
+        at.below("regression").say("MC308", "no requirement is compared with earlier releases", hint=hint)
     if policy.nightly is not None:
+        _lint_clusters(policy.nightly.clusters, at=at.below("nightly"))
         _lint_nightly(policy.nightly, at=at.below("nightly"))
 
 
@@ -131,6 +141,13 @@ def _lint_class(name: str | None, *, at: At) -> None:
         at.below("environment_class").say(
             "MC306", f"no run is of the class {name!r}: what is recorded is longer", hint=f"write {name}-*"
         )
+
+
+def _lint_clusters(names: Sequence[str], *, at: At) -> None:
+    for number, name in enumerate(names):
+        if is_glob(name) or re.search(r"[,;\s]", name):
+            message = f"the gate will wait for a cluster that is called {name!r}, letter for letter"
+            at.below("clusters", number).say("MC307", message, hint="name each cluster by itself: [eu-1, us-1]")
 
 
 def _lint_labels(policy: Policy, labels: Labels, *, at: At) -> None:

@@ -56,23 +56,20 @@ def opening_world(policy: Policy, *, now: int) -> PlantedWorld:
     """A history in which every requirement is met, as far as one can be made."""
     at = now - min(one.fresh.ns for one in policy.requirements) // 2
     current = tuple(_results(policy, at=at))
-    before = (
-        [_invocation("planted-nightly", ended, subject=policy.nightly.subject) for ended in _nightly(policy, now)]
-        if (policy.nightly)
-        else []
-    )
     old = tuple(_old_releases(policy, current, now=now))
     return PlantedWorld(
         invocation=_invocation("planted-current", at, subject=SUBJECT.pairs, results=current),
         current=current,
-        before=(*((one, ()) for one in before), *old),
+        before=(*((one, ()) for one in _nightlies(policy, now)), *old),
     )
 
 
-def _nightly(policy: Policy, now: int) -> Iterator[int]:
+def _nightlies(policy: Policy, now: int) -> Iterator[PastInvocation]:
     at = expected(policy.nightly, now=now) if policy.nightly else None
-    if at is not None:
-        yield at
+    if policy.nightly is not None and at is not None:
+        yield _invocation("planted-nightly", at, subject=policy.nightly.subject)
+        for name in policy.nightly.clusters:
+            yield _invocation(f"planted-nightly-{name}", at, subject=policy.nightly.subject | {"cluster": name})
 
 
 def _invocation(name: str, at: int, *, subject: dict[str, str], results: tuple[PastScenario, ...] = ()) -> PastInvocation:

@@ -55,12 +55,13 @@ class Regression(Struct, frozen=True, kw_only=True):
 
 
 class Nightly(Struct, frozen=True, kw_only=True):
-    """When an invocation is expected. ``subject``: only one with these pairs counts as it."""
+    """When an invocation is expected. ``subject``: only one with these pairs counts as it. ``clusters``: one from each."""
 
     cron: str
     timezone: str = "UTC"
     grace: Duration = Duration.parse("6h")
     subject: dict[str, str] = {}
+    clusters: tuple[str, ...] = ()
 
 
 class Failures(Struct, frozen=True, kw_only=True):
@@ -115,6 +116,16 @@ class Policy(Struct, frozen=True, kw_only=True):
     def protects(self, branch: str) -> bool:
         """Whether what stands on a branch was reviewed."""
         return protected(branch, self.branches)
+
+    @property
+    def cluster_count(self) -> int:
+        """How many results of a scenario one night brings."""
+        return len({name for one in self.requirements for name in one.clusters}) or 1
+
+    @property
+    def compared_clusters(self) -> tuple[str, ...]:
+        """Those that are compared with their own past."""
+        return tuple(dict.fromkeys(name for one in self.requirements if one.regression for name in one.clusters))
 
     @property
     def trunks(self) -> tuple[str, ...]:

@@ -36,7 +36,7 @@ def with_same_builds(
     since = min(one.at for one in newest.values()) - LOOKBACK.ns
     names = {name: (name, *evidence.names.get(name, ())) for name in newest}
     every = tuple(dict.fromkeys(other for others in names.values() for other in others))
-    ask = Ask(scenarios=every, verdicts=("fail",), since=since, newest=FAILURES, invalidated=True)
+    ask = Ask(scenarios=every, verdicts=("fail",), since=since, newest=FAILURES * policy.cluster_count, invalidated=True)
     failures = [one for one in reader.results(ask) if not subject.tested_by(one, policy.match)]
     for name, failed in ((name, one) for name, others in names.items() for one in failures if one.scenario in others):
         own = newest[name]

@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from datetime import UTC, datetime, tzinfo
-from typing import Final
+from typing import TYPE_CHECKING, Final
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 from cronsim import CronSim
 
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.gate.policy import Nightly
+
+if TYPE_CHECKING:
+    from meshkit_chaos.history.model import PastInvocation
 
 _UNIVERSAL: Final = frozenset({"UTC", "Etc/UTC", "Zulu", "Etc/Zulu", "Universal", "UCT", "Etc/UCT", "Etc/Universal"})
 _EVERYWHERE: Final = ("Europe/London", "America/New_York", "Asia/Tokyo")
@@ -44,3 +48,9 @@ def expected(nightly: Nightly, *, now: int) -> int | None:
     latest = datetime.fromtimestamp((now - nightly.grace.ns) // 10**9 + 1, tz=UTC).astimezone(zone(nightly.timezone))
     found = next(CronSim(nightly.cron, latest, reverse=True), None)
     return None if found is None else int(found.timestamp()) * 10**9
+
+
+def silent_clusters(nightly: Nightly, came: Sequence[PastInvocation]) -> tuple[str, ...]:
+    """The clusters that a nightly lacks, where it came from others."""
+    heard = {one.subject.get("cluster") for one in came}
+    return tuple(name for name in nightly.clusters if name not in heard) if came else ()

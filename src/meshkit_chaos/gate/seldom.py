@@ -26,6 +26,7 @@ def too_often(about: RequiredScenario, policy: Policy) -> Item | None:
         return None
     since = minute(first_of(limit, now=about.now))
     sentence = f"it failed in {len(failed)} of {counted(tried, 'night')} since {since}, last at {minute(failed[0].at)}"
+    sentence += f" in {cluster_of(failed[0])}" if cluster_of(failed[0]) else ""
     allowed = f"at most {limit.at_most} of {limit.nights} may fail"
     remedy = "find out why it fails, and wait until it does so no more"
     if about.requirement.failures is None:

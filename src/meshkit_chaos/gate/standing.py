@@ -16,6 +16,7 @@ from meshkit_chaos.gate.comparing import objective_of
 from meshkit_chaos.gate.demands import Eased, Easing, easings, environment_easings
 from meshkit_chaos.gate.evidence import EARLIER, Evidence
 from meshkit_chaos.gate.policy import Policy
+from meshkit_chaos.gate.selecting import in_class
 from meshkit_chaos.gate.subject import Subject
 from meshkit_chaos.history.clusters import cluster_of, with_cluster
 from meshkit_chaos.history.model import Ask, HistoryReader, PastRun, PastScenario, Recorded
@@ -56,7 +57,7 @@ class Forms:
 
 
 def with_easings(evidence: Evidence, reader: HistoryReader, policy: Policy, subject: Subject, forms: Forms) -> Evidence:
-    """The same evidence, with what each required scenario that passed last demands less, and of which that cannot be told."""
+    """The same evidence, with what each required scenario demanded less when it last ran, and of which that cannot be told."""
     held: dict[str, Recorded | None] = {}
 
     def recorded(invocation: str) -> Recorded | None:
@@ -65,30 +66,57 @@ def with_easings(evidence: Evidence, reader: HistoryReader, policy: Policy, subj
         return held[invocation]
 
     comparing = _Comparing(reader, policy, subject, Forms(recorded, forms.committed))
-    passed = {
+    decided = {
         name: newest
         for name in dict.fromkeys(name for asked in evidence.asked for name in asked.scenarios)
-        if (newest := next((one for one in evidence.tested.get(name, ()) if one.runs), None)) and newest.verdict == "pass"
+        if (newest := next((one for one in evidence.tested.get(name, ()) if one.runs), None))
+        and newest.verdict in ("pass", "fail")
     }
-    found = {name: told for name, newest in passed.items() if (told := comparing.eased(name, newest)) is not None}
+    found = {name: told for name, newest in decided.items() if (told := comparing.eased(name, newest)) is not None}
     found = {name: left for name, told in found.items() if (left := comparing.left(told, evidence.tested[name])) is not None}
     if forms.committed is not not_committed:
-        for results in _by_required_cluster(evidence):
-            if results[0].scenario not in found and (told := comparing.eased_in_cluster(results)) is not None:
-                found[results[0].scenario] = told
-    unread = tuple(name for name, newest in passed.items() if recorded(newest.invocation) is None)
+        for name, more in _of_other_results(evidence, comparing):
+            if more is not None:
+                found[name] = _joined(found[name], more) if name in found else more
+    unread = tuple(name for name, newest in decided.items() if newest.verdict == "pass" and recorded(newest.invocation) is None)
     return structs.replace(evidence, eased=found, unread=unread)
 
 
+def _of_other_results(evidence: Evidence, comparing: _Comparing) -> Iterator[tuple[str, Eased | None]]:
+    for results in _by_required_cluster(evidence):
+        yield results[0].scenario, comparing.eased_in_cluster(results)
+    for asked in evidence.asked:
+        for name in asked.scenarios:
+            counting = [one for one in evidence.tested.get(name, ()) if in_class(asked.requirement, one)]
+            yield from ((name, comparing.missed(result)) for result in _late_passes(counting))
+
+
+def _joined(first: Eased, more: Eased) -> Eased:
+    """One example for each objective: an override that accepts one must not hide the others."""
+    told = {one.objective for one in first.easings}
+    return structs.replace(first, easings=(*first.easings, *(one for one in more.easings if one.objective not in told)))
+
+
+def _late_passes(results: list[PastScenario]) -> Iterator[PastScenario]:
+    """Passes that took longer than another run of the build was allowed to. Only their records are worth opening."""
+    limits = {(one.name, one.limit) for result in results for run in result.runs for one in run.objectives}
+    return (one for one in results if any(_passed_late(one, name, limit) for name, limit in limits))
+
+
+def _passed_late(result: PastScenario, objective: str, limit: int | None) -> bool:
+    times = (one.lo for run in result.runs if (one := objective_of(run, objective)) and one.verdict == "pass")
+    return limit is not None and any(time is not None and time > limit for time in times)
+
+
 def _by_required_cluster(evidence: Evidence) -> Iterator[tuple[PastScenario, ...]]:
-    """The results of each scenario in each cluster that must pass by itself, and did."""
+    """The results of each scenario in each cluster that must pass by itself. A failure may be accepted, so it is among them."""
     for asked in evidence.asked:
         for name in asked.scenarios:
             groups: dict[str, list[PastScenario]] = {cluster: [] for cluster in asked.requirement.clusters}
             for one in evidence.tested.get(name, ()):
                 if one.runs and cluster_of(one) in groups:
                     groups[cluster_of(one)].append(one)
-            yield from (tuple(results) for results in groups.values() if results and results[0].verdict == "pass")
+            yield from (tuple(results) for results in groups.values() if results and results[0].verdict in ("pass", "fail"))
 
 
 def _kept(easing: Easing, runs: list[PastRun]) -> bool:
@@ -129,6 +157,16 @@ class _Comparing:
             return None
         return _told(
             left.than, tuple(structs.replace(one, sentence=with_cluster(newest, one.sentence)) for one in left.easings)
+        )
+
+    def missed(self, result: PastScenario) -> Eased | None:
+        """A time beyond the protected branch's limit stays, as a failure does."""
+        eased = self.eased(result.scenario, result, by_git_alone=True)
+        if eased is None:
+            return None
+        late = (one for one in eased.easings if _passed_late(result, one.objective, one.limit))
+        return _told(
+            eased.than, tuple(structs.replace(one, sentence=with_cluster(result, one.sentence), missed=True) for one in late)
         )
 
     def left(self, eased: Eased, results: tuple[PastScenario, ...]) -> Eased | None:

@@ -13,10 +13,12 @@ from msgspec import Struct
 from meshkit_chaos.clock import iso
 from meshkit_chaos.gate.comparing import objective_of
 from meshkit_chaos.gate.decision import Refusal
+from meshkit_chaos.gate.demands import Eased
 from meshkit_chaos.gate.overrides import CheckedOverride, Override, Overrides, same, second_approved, too_broad
 from meshkit_chaos.gate.policy import Failures
 from meshkit_chaos.gate.renewals import MOST_ALONE
 from meshkit_chaos.gate.subject import Subject
+from meshkit_chaos.history.clusters import cluster_of
 from meshkit_chaos.history.model import PastObjective, PastRun, PastScenario
 
 _MEASURED_LATE = ("fail", "inconclusive")
@@ -74,7 +76,9 @@ def _elsewhere(
     if entry.expires <= now:
         return RefusedOverride("expired", f"it expired at {iso(entry.expires)}")
     if not subject.fits(entry.subject):
-        return RefusedOverride("other-subject", f"it is for {_words(entry.subject)}")
+        but_for_cluster = subject.fits({key: value for key, value in entry.subject.items() if key != "cluster"})
+        hint = "; leave `cluster` out to accept this for the whole release" if but_for_cluster else ""
+        return RefusedOverride("other-subject", f"it is for {_words(entry.subject)}{hint}")
     problem = checked[entry.id].problem if entry.id in checked else ""
     return RefusedOverride("bad-signature", problem) if problem else None
 
@@ -91,7 +95,7 @@ def identity(entry: Override, checked: Mapping[str, CheckedOverride]) -> str:
     return "identity rests on branch protection"
 
 
-def accepts(entry: Override, results: Iterable[PastScenario]) -> RefusedOverride | None:
+def accepts(entry: Override, results: Sequence[PastScenario]) -> RefusedOverride | None:
     """Whether every result of the subject is within what an override accepts; None where it is.
 
     Only what ran to its end on an environment that was clean again can be accepted, and only what was measured.
@@ -105,8 +109,19 @@ def accepts(entry: Override, results: Iterable[PastScenario]) -> RefusedOverride
     for run, one in bad:
         if one is None or not (_whole(run) or run.invalidated) or one.verdict not in _MEASURED_LATE:
             return RefusedOverride("not-run", f"run {run.run} gives no evidence that could be accepted")
+    failing = {cluster_of(one) for one in results if one.objectives.get(entry.objective) == "fail"}
+    if (cluster := entry.subject.get("cluster")) and failing - {cluster, ""}:
+        return RefusedOverride("beyond", f"it is for the cluster {cluster}, and others failed")
     found = [one for _, one in bad if one is not None]
     return _beyond_time(entry, found) if entry.accept.within is not None else _beyond_count(entry, found)
+
+
+def beyond_raised_limit(entry: Override, results: Iterable[PastScenario], eased: Eased | None) -> RefusedOverride | None:
+    """Where the build raised the limit, the accepted time bounds the runs that passed, too."""
+    if entry.accept.within is None or eased is None or all(one.objective != entry.objective for one in eased.easings):
+        return None
+    seen = (objective_of(run, entry.objective) for result in results for run in result.runs)
+    return _beyond_time(entry, (one for one in seen if one is not None and one.hi is not None))
 
 
 def covers(entry: Override, results: Iterable[PastScenario]) -> bool:

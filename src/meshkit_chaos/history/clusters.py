@@ -6,7 +6,7 @@ for the questions to history.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import Final, Protocol, TypeVar
 
 from msgspec import structs
@@ -33,6 +33,19 @@ _Result = TypeVar("_Result", bound=Dated)
 
 def cluster_of(one: Dated) -> str:
     return one.subject.get("cluster", "")
+
+
+def by_cluster(results: Iterable[_Result]) -> dict[str, list[_Result]]:
+    """In their order. Those that name no cluster are under the empty name."""
+    found: dict[str, list[_Result]] = {}
+    for one in results:
+        found.setdefault(cluster_of(one), []).append(one)
+    return found
+
+
+def build_of(one: Dated) -> dict[str, str]:
+    """What the subjects of all clusters of one fan-out have in common."""
+    return {key: value for key, value in one.subject.items() if key != "cluster"}
 
 
 def with_cluster(one: Dated, sentence: str) -> str:
@@ -87,8 +100,7 @@ def with_failing_cluster(history: HistoryReader, results: Sequence[PastScenario]
     if not cluster_of(newest):
         return results
     ask = Ask(scenarios=(newest.scenario,), newest=_LOOKED_AT)
-    build = {key: value for key, value in newest.subject.items() if key != "cluster"}
-    for failed in history.results(structs.replace(ask, subject=build, verdicts=("fail",))):
+    for failed in history.results(structs.replace(ask, subject=build_of(newest), verdicts=("fail",))):
         there = history.results(only_in(cluster_of(failed), ask))
         if failed in there[:1]:
             both = {one.invocation: one for one in (*results, *there)}

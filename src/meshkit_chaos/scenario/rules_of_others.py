@@ -64,6 +64,16 @@ RULES_OF_OTHERS: Final = (
         bad="environment_class: etcd-lab", good="environment_class: etcd-lab-*",
     ),
     Rule(
+        id="MC307", name="not-one-cluster", severity="warning",
+        reason="Clusters are named one by one: a glob could not tell that one of them never reported.",
+        bad='clusters: ["us-*"]', good="clusters: [us-1, us-2]",
+    ),
+    Rule(
+        id="MC308", name="nothing-compared", severity="warning",
+        reason="The policy's `regression` says how to compare. Only requirements that ask for it are compared.",
+        bad='- {id: all, scenarios: ["*"]}', good='- {id: all, scenarios: ["*"], runs: 5, regression: on}',
+    ),
+    Rule(
         id="MC311", name="override-too-broad",
         reason="An override accepts one number of one objective of one scenario, for one commit or digest, and not for long.",
         bad='scenario: "leader-*"', good="scenario: leader-killed\nobjective: converge-one-leader\naccept: {within: 9s}",

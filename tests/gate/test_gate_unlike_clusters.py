@@ -1,0 +1,128 @@
+"""Clusters that differ: none covers for another, and the decision says which one it means."""
+
+from __future__ import annotations
+
+import pytest
+from gate_worlds import NOW, SUBJECT, decided, history, one_run, overrides, policy, result
+from msgspec import structs
+from test_gate_comparing import FAST, POLICY, about, new, release
+
+from meshkit_chaos.gate.backtest import backtest
+from meshkit_chaos.gate.decide import decide
+from meshkit_chaos.gate.demands import Eased, Easing
+from meshkit_chaos.gate.evidence import FAILURES, gather
+from meshkit_chaos.gate.planting import self_test
+from meshkit_chaos.history.model import PastScenario
+
+BOTH = "version: 1\nmatch: commit\nrequirements: [{id: all, scenarios: [leader-killed], clusters: [eu, us]}]\n"
+COMPARING = policy((POLICY % "closed").replace("regression: on", "regression: on, clusters: [ap, eu, us]"))
+SLOW = tuple(3 * ms for ms in FAST)
+FOR_EU = """version: 1
+overrides:
+  - {id: slow, subject: {commit: c0ffee, cluster: eu}, scenario: leader-killed, objective: converge-one-leader,
+     accept: {within: 9s}, reason: far, ticket: M-1, author: ann, approver: bo, created: "2026-11-20", expires: "2026-11-27"}
+"""
+
+
+def at(cluster: str, one: PastScenario, environment_class: str = "lab-1") -> PastScenario:
+    subject, name = one.subject | {"cluster": cluster}, f"{one.invocation}-{cluster}"
+    return structs.replace(one, subject=subject, invocation=name, environment_class=environment_class)
+
+
+@pytest.mark.parametrize(("before", "code"), [(FAST, "regression"), (SLOW, "passed")])
+def test_a_cluster_is_compared_with_its_own_past(before: tuple[int, ...], code: str) -> None:
+    """One of three is slow. That is news only if it was not before, however many results of others came since."""
+    others = [at(name, release("1.4", 12 + number / 1000)) for name in ("ap", "us") for number in range(101)]
+    now = [at("eu", new(*SLOW)), at("ap", new(*FAST)), at("us", new(*FAST))]
+    _, item = about(*now, *others, at("eu", release("1.4", 13, before)), rules=COMPARING)
+    assert (item.code, "cluster eu: median" in item.sentence) == (code, code == "regression")
+    assert sorted({one.level for one in item.comparisons}) == pytest.approx([0.05 / 12, 0.05 / 4])
+
+
+def test_a_new_cluster_is_compared_together_with_the_others() -> None:
+    """It does not close the gate until it has a past, and the decision says so."""
+    now = [at(name, new(*FAST)) for name in ("ap", "eu", "us")]
+    decision, item = about(*now, at("ap", release("1.4", 12)), at("us", release("1.4", 12)), rules=COMPARING)
+    assert (decision.open, item.notes) == (True, ("compared only together with other clusters, for want of runs: eu",))
+
+
+@pytest.mark.parametrize(
+    ("before", "now", "code"), [(FAST, SLOW[:4], "regression"), (SLOW, SLOW * 3, "passed")], ids=["slower", "as ever"]
+)
+def test_each_class_is_compared_with_itself(before: tuple[int, ...], now: tuple[int, ...], code: str) -> None:
+    """Whichever ran last."""
+    small = [at("eu", one, "small") for one in (new(*now), release("1.4", 12, before))]
+    assert about(*small, at("us", new(*FAST)), at("us", release("1.4", 12)))[1].code == code
+
+
+def test_all_clusters_that_failed_are_named() -> None:
+    """Whoever approves an override should know how far it reaches."""
+    item = decided(history(at("eu", result("fail")), at("us", result("fail"))), policy(BOTH)).items[0]
+    assert item.sentence == "cluster us: converge-one-leader: one-leader took 8000000000 ns; it failed in eu, too"
+
+
+def test_bad_nights_name_their_cluster() -> None:
+    """The build itself passed everywhere."""
+    past = history(at("eu", result("fail", hours=50, commit="old")), at("eu", result("pass")), at("us", result("pass")))
+    assert "06:00Z in eu;" in decided(past, policy(BOTH + "failures: {at_most: 0, nights: 5}")).items[0].sentence
+
+
+def test_a_pass_says_how_many_clusters_it_is_of() -> None:
+    """Not only what the last one did."""
+    item = decided(history(at("eu", result("pass")), at("us", result("pass"))), policy(BOTH)).items[0]
+    assert item.sentence == "it passed in each of 2 clusters"
+
+
+def test_an_override_for_one_cluster_accepts_no_failure_of_another() -> None:
+    """And where the release is for all clusters, the refusal says what to do."""
+    past, file = history(at("eu", result("fail")), at("us", result("fail"))), overrides(FOR_EU)
+    decision = decided(past, policy(BOTH), file, structs.replace(SUBJECT, pairs=SUBJECT.pairs | {"cluster": "eu"}))
+    assert (decision.exit_code, decision.overrides[0].refusal) == (1, "beyond")
+    assert "leave `cluster` out" in decided(past, policy(BOTH), file).overrides[0].sentence
+
+
+def test_a_backtest_decides_once_for_all_clusters_of_a_night() -> None:
+    """That the second cluster had not run when the first one did would have blocked no release."""
+    nights = [at(name, result("pass", hours=day + late)) for day in (0, 24) for name, late in (("eu", 2.1), ("us", 2))]
+    found = backtest(history(*nights), policy(BOTH), since=None, before=None)
+    assert [(one.subject["cluster"], one.decision.open) for one in found.replayed] == [("us", True), ("us", True)]
+
+
+def test_a_nightly_is_expected_from_each_cluster_that_it_names() -> None:
+    """Yesterday's pass of the build is still fresh, but tonight that cluster was silent."""
+    rules = policy(BOTH + 'nightly: {cron: "0 2 * * *", grace: 4h, clusters: [eu, us]}')
+    decision = decided(history(at("eu", result("pass", hours=30)), at("us", result("pass"))), rules)
+    assert decision.sentence.startswith("the nightly did not happen in eu: ")
+    assert decided(history(at("eu", result("pass")), at("us", result("pass"))), rules).open
+    tried = self_test(rules, now=NOW)
+    assert (tried.control.open, tried.opened) == (True, ())
+
+
+@pytest.mark.parametrize(("ms", "refusal"), [(8500, ""), (40_000, "beyond")])
+def test_an_override_bounds_what_passed_by_a_raised_limit(ms: int, refusal: str) -> None:
+    """It accepts 9 s for the cluster that failed, and no more for the one that asked less of itself."""
+    rules, file = policy(BOTH), overrides(FOR_EU.replace(", cluster: eu", ""))
+    evidence = gather(history(at("eu", result("fail")), at("us", new(ms))), rules, SUBJECT, now=NOW)
+    raised = Eased(than="on main", easings=(Easing(sentence="5 s → 50 s", objective="converge-one-leader"),))
+    decision = decide(
+        rules, structs.replace(evidence, eased={"leader-killed": raised}), subject=SUBJECT, now=NOW, overrides=file
+    )
+    assert (decision.open, decision.overrides[0].refusal) == (not refusal, refusal)
+
+
+def test_bad_nights_of_many_clusters_bury_no_failure_of_these_bytes() -> None:
+    """It is three weeks old, and they passed when they were tried again."""
+    other = (one_run("fail", binaries={"node-1": "bbb"}),)
+    since = [at("us", result("fail", hours=50 + hour, commit="other", runs=other)) for hour in range(FAILURES)]
+    past = history(
+        at("eu", result("fail", hours=500, commit="old")), *since, at("eu", result("pass")), at("us", result("pass"))
+    )
+    assert decided(past, policy(BOTH.replace("commit", "digest"))).exit_code == 1
+
+
+def test_another_cluster_is_not_the_last_good_of_one_that_proved_nothing() -> None:
+    """Its own pass of the build before is."""
+    own = at("eu", result("pass", hours=30, commit="old")), at("eu", result("invalid", hours=3))
+    item = decided(history(*own, at("us", result("pass"))), policy(BOTH)).items[0]
+    assert item.last_good is not None
+    assert item.last_good.invocation == own[0].invocation
