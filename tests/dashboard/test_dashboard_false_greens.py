@@ -332,3 +332,15 @@ def test_dirt_is_not_forgotten_because_others_run_often() -> None:
     made = sources(dirty, *often)
     assert "staging was left dirty" in shown(made, paths.READINESS)
     assert 'environment_state{environment_class="staging",state="dirty"} 1' in Feeds(made).metrics()
+
+
+@pytest.mark.parametrize("last", ["eu", "us"])
+def test_only_its_own_clean_run_clears_a_dirty_cluster(last: str) -> None:
+    """A hundred clean clusters of its class do not."""
+    dirty = result("inconclusive", hours=9, environment="dirty", subject={"cluster": "eu"})
+    names = (last, *(f"ap-{number}" for number in range(100)))
+    held = history(*(result("pass", invocation=name, subject={"cluster": name}) for name in names))
+    held.add(structs.replace(history(dirty).invocations()[0], environment="dirty"), [dirty])
+    made = dataclasses.replace(sources(), reader=held)
+    assert ("The environment lab-1 in eu was left dirty" in shown(made, paths.READINESS)) == (last == "us")
+    assert f'environment_state{{environment_class="lab-1",state="dirty"}} {int(last == "us")}' in Feeds(made).metrics()

@@ -96,3 +96,20 @@ def test_every_scenario_keeps_its_last_good_result(
         if one.verdict == "pass" and one.counts:
             good.setdefault((one.scenario, one.environment_class), one.invocation)
     assert not gone & set(good.values())
+
+
+def test_each_cluster_keeps_its_own() -> None:
+    """Its last results and its last good one; a name that was used once keeps nothing."""
+    pasts = [past(f"us-{day}", day, subject={"cluster": "us"}) for day in (1, 2)]
+    pasts += [past(f"bad-{day}", day, "fail", {"cluster": "eu"}) for day in (3, 400)]
+    pasts += [past("good", 500, subject={"cluster": "eu"}), past("once", 501, subject={"cluster": "kind-7"})]
+    assert said(pasts) == {"bad-400": "among the last 2 of s in eu", "good": "the last good result of s in eu", "once": ""}
+
+
+def test_the_baseline_of_each_compared_cluster_stays() -> None:
+    """Newer results of other clusters do not push it out."""
+    compared = ComparedReleases(subject={}, before=NOW - 450 * DAY, newest=1, clusters={"eu": 1})
+    rules = RetentionRules(keep=RULES.keep, keep_failing=RULES.keep, keep_last=0, compared=compared)
+    days = ((1, "eu"), (500, "us"), (501, "eu"), (502, "eu"))
+    kept = said([past(str(day), day, subject={"cluster": name}) for day, name in days], rules)
+    assert (kept["501"], kept["502"]) == ("the gate compares s with it", "")

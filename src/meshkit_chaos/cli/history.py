@@ -13,6 +13,7 @@ from meshkit_chaos.cli.groups import CommandGroup
 from meshkit_chaos.cli.histories import derived_documents, open_history, placed
 from meshkit_chaos.cli.options import FORMAT, json_text, pairs
 from meshkit_chaos.errors import ChaosError, UsageError
+from meshkit_chaos.history.clusters import build_of, cluster_of, deciding_result
 from meshkit_chaos.history.comparing import compare
 from meshkit_chaos.history.index import History
 from meshkit_chaos.history.model import Ask, PastInvocation, PastScenario
@@ -200,7 +201,7 @@ def _trend_data(found: tuple[PastScenario, ...], objective: str | None) -> list[
 def compare_command(before: str, after: str, history: str, artifacts: str | None, form: str) -> int:
     """Put A and B side by side: verdicts and times. Each is an invocation, a run, `latest`, or KEY=VALUE of a subject.
 
-    For a subject, the newest result of each scenario counts.
+    For a subject, the newest result of each scenario counts, or a failure of that build in another cluster.
     """
     with open_history(history, artifacts=artifacts) as opened:
         told = compare(_results(opened, before), _results(opened, after))
@@ -216,7 +217,14 @@ def _results(opened: History, name: str) -> tuple[PastScenario, ...]:
         scenarios = renamed(scenarios, present_names(opened.known()))
         of_run = [(one, run) for one in scenarios for run in one.runs if run.run == name]
         return tuple(msgspec.structs.replace(one, runs=(run,), objectives={}) for one, run in of_run) or scenarios
-    found = results_renamed(opened, Ask(subject=pairs([name], option="subject"), newest=1))
+    subject = pairs([name], option="subject")
+    found = results_renamed(opened, Ask(subject=subject, newest=1))
     if not found:
         raise UsageError(f"no result has the subject {name}", hint="`meshkit-chaos history list` shows subjects")
-    return found
+    return found if "cluster" in subject else tuple(_of_all_clusters(opened, one) for one in found)
+
+
+def _of_all_clusters(opened: History, newest: PastScenario) -> PastScenario:
+    if not cluster_of(newest):
+        return newest
+    return deciding_result(results_renamed(opened, Ask(scenarios=(newest.scenario,), subject=build_of(newest)))) or newest

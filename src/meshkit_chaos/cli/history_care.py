@@ -63,7 +63,7 @@ def _tell(checked: CheckReport, form: str) -> int:
     type=click.IntRange(0),
     default=20,
     show_default=True,
-    help="Keep so many results of each scenario and class.",
+    help="Keep so many results of each scenario, class and cluster.",
 )
 @click.option("--keep-logs", default="30d", show_default=True, metavar="DURATION", help="Keep what members said for so long.")
 @click.option("--keep-subject", metavar="KEY[=VALUE]", multiple=True, help="Keep what has this in its subject; repeatable.")
@@ -122,14 +122,15 @@ def prune_command(
 def _compared(file: Path, now: int) -> ComparedReleases | None:
     """What the policy's comparisons stand on, now and later."""
     from meshkit_chaos.cli.gate_reading import read_policy  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.gate.evidence import BASELINE_RESULTS  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.gate.evidence import BASELINE_IN_CLUSTER, BASELINE_RESULTS  # noqa: PLC0415  # start-up time
 
-    regression = read_policy(file, None).regression
-    if regression is None:
+    policy = read_policy(file, None)
+    if policy.regression is None:
         return None
-    baseline = regression.baseline
+    baseline = policy.regression.baseline
     before = now - baseline.lag.ns if baseline.until is None else min(baseline.until, now - baseline.lag.ns)
-    return ComparedReleases(subject=baseline.subject, before=before, newest=BASELINE_RESULTS)
+    clusters = dict.fromkeys(policy.compared_clusters, BASELINE_IN_CLUSTER)
+    return ComparedReleases(subject=baseline.subject, before=before, newest=BASELINE_RESULTS, clusters=clusters)
 
 
 def _row(fate: Fate) -> tuple[str, str, str, str]:

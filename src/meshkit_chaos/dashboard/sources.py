@@ -17,7 +17,7 @@ from meshkit_chaos.campaign.results import Results
 from meshkit_chaos.clock import Clock
 from meshkit_chaos.dashboard.cache.background_gate import GateAnswer, GateDecider
 from meshkit_chaos.dashboard.shared import paths
-from meshkit_chaos.dashboard.shared.environments import EnvironmentClassState, environments
+from meshkit_chaos.dashboard.shared.environments import EnvironmentClassState, environments, unclean_clusters
 from meshkit_chaos.dashboard.shared.nights import NightColumn, night_columns
 from meshkit_chaos.dashboard.shared.releases import branch_ranks, leading_invocation, release_key
 from meshkit_chaos.dashboard.shared.rendering import page
@@ -37,6 +37,8 @@ from meshkit_chaos.history.model import HistoryReader, OverviewReader, PastInvoc
 from meshkit_chaos.history.renaming import as_recorded
 from meshkit_chaos.slo import Duration
 
+_CLUSTER_GONE: Final = Duration.parse("14d")
+"""A cluster in which nothing ran for so long is no longer warned of."""
 GRID_COLUMNS: Final = 30
 """Invocations on one page of the grid."""
 RECENT_INVOCATIONS: Final = 60
@@ -162,8 +164,10 @@ class Sources:
     def environments(self) -> tuple[EnvironmentClassState, ...]:
         """How each class of environments was left."""
         recorded = as_recorded(self.reader)
-        cells = recorded.cells([one.invocation for one in recorded.newest(GRID_COLUMNS)])
-        return environments(cells, recorded.known())
+        newest = recorded.newest(GRID_COLUMNS)
+        clusters = unclean_clusters(recorded.invocations(since=newest[0].at - _CLUSTER_GONE.ns)) if newest else {}
+        cells = recorded.cells(list(dict.fromkeys((*(one.invocation for one in newest), *clusters))))
+        return environments(cells, recorded.known(), clusters)
 
     def log_entries(self) -> tuple[LogEntry, ...]:
         """The entries of the gate's log; none if the log was tampered with, as then no entry proves anything."""

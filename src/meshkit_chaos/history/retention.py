@@ -1,7 +1,7 @@
 """What to keep and what to throw away: rules and what is known → a fate with its reason for every invocation. Pure.
 
-Whatever a later decision may stand on is kept, and said: the newest results of each scenario in each environment class, the
-last good one among them, every result of a subject that the rules name, and what a gate's policy makes baselines of.
+Whatever a later decision may stand on is kept, and said: the newest results of each scenario in each environment class and
+cluster, the last good one, every result of a subject that the rules name, and what a gate's policy makes baselines of.
 """
 
 from __future__ import annotations
@@ -10,6 +10,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
+from meshkit_chaos.history.clusters import by_cluster, cluster_of, seen_once
 from meshkit_chaos.history.model import Outline, PastInvocation
 from meshkit_chaos.slo import Duration
 
@@ -17,17 +18,19 @@ from meshkit_chaos.slo import Duration
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ComparedReleases:
     """What a gate compares with: of each scenario the ``newest`` results whose subject has these pairs and that came before
-    ``before`` (wall-clock ns)."""
+    ``before`` (wall-clock ns). ``clusters``: how many of each of these besides."""
 
     subject: Mapping[str, str]
     before: int
     newest: int
+    clusters: Mapping[str, int] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RetentionRules:
     """``keep``: every invocation so young. ``keep_failing``: those that did not pass. ``keep_last``: so many results of each
-    scenario in each environment class. ``keep_subjects``: key → value, or key → "" for any value. ``compared``: baselines."""
+    scenario in each environment class and cluster. ``keep_subjects``: key → value, or key → "" for any value.
+    ``compared``: baselines."""
 
     keep: Duration
     keep_failing: Duration
@@ -50,7 +53,7 @@ def fates(
     """The fate of every invocation that is older than the rules keep them all, newest first."""
     every = tuple(results)
     by_name = {one.invocation: one for one in invocations}
-    needed = {**_compared(every, by_name, rules), **_needed(every, rules)}
+    needed = {**_compared(every, by_name, rules), **_needed(every, _lasting_clusters(invocations), rules)}
     return tuple(
         Fate(invocation=one, kept=_subject(one, rules) or needed.get(one.invocation, ""))
         for one in invocations
@@ -70,28 +73,38 @@ def _compared(results: Iterable[Outline], invocations: Mapping[str, PastInvocati
     asked = rules.compared
     if asked is None:
         return {}
-    seen: dict[str, int] = defaultdict(int)
+    seen: dict[tuple[str, str], int] = defaultdict(int)
     needed: dict[str, str] = {}
     for one in results:
         about = invocations.get(one.invocation)
         fits = about is not None and about.at < asked.before and asked.subject.items() <= about.subject.items()
-        if fits and one.counts and one.verdict in ("pass", "fail") and seen[one.scenario] < asked.newest:
-            seen[one.scenario] += 1
-            needed.setdefault(one.invocation, f"the gate compares {one.scenario} with it")
+        if about is None or not (fits and one.counts and one.verdict in ("pass", "fail")):
+            continue
+        for cluster in {"", cluster_of(about)}:
+            if seen[one.scenario, cluster] < (asked.clusters.get(cluster, 0) if cluster else asked.newest):
+                seen[one.scenario, cluster] += 1
+                needed.setdefault(one.invocation, f"the gate compares {one.scenario} with it")
     return needed
 
 
-def _needed(results: Iterable[Outline], rules: RetentionRules) -> dict[str, str]:
+def _lasting_clusters(invocations: Sequence[PastInvocation]) -> dict[str, str]:
+    """By invocation. A cluster that was made for one run is left out, or nothing would ever go."""
+    return {one.invocation: name for name, own in by_cluster(invocations).items() if name and not seen_once(own) for one in own}
+
+
+def _needed(results: Iterable[Outline], clusters: Mapping[str, str], rules: RetentionRules) -> dict[str, str]:
     """Why an invocation is needed, by its ULID. ``results`` come newest first."""
     seen: dict[tuple[str, str], int] = defaultdict(int)
     good: set[tuple[str, str]] = set()
     needed: dict[str, str] = {}
     for one in results:
-        where = (one.scenario, one.environment_class)
-        if seen[where] < rules.keep_last:
-            needed.setdefault(one.invocation, f"among the last {rules.keep_last} of {one.scenario}")
-        seen[where] += 1
-        if one.verdict == "pass" and one.counts and where not in good:
-            good.add(where)
-            needed.setdefault(one.invocation, f"the last good result of {one.scenario}")
+        cluster = clusters.get(one.invocation)
+        for what in (one.scenario, f"{one.scenario} in {cluster}") if cluster else (one.scenario,):
+            where = (what, one.environment_class)
+            if seen[where] < rules.keep_last:
+                needed.setdefault(one.invocation, f"among the last {rules.keep_last} of {what}")
+            seen[where] += 1
+            if one.verdict == "pass" and one.counts and where not in good:
+                good.add(where)
+                needed.setdefault(one.invocation, f"the last good result of {what}")
     return needed
