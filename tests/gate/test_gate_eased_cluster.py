@@ -6,7 +6,8 @@ from pathlib import Path
 
 import pytest
 from command_lines import command, write_documents
-from gate_repository import POLICY, TOO_STRICT, accepted, begun, committed
+from gate_repository import POLICY, TOO_STRICT, accepted, begun, committed, put
+from virtual_runs import document, scenario_text
 
 
 def test_a_later_cluster_does_not_cover_for_one_that_was_asked_less(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -59,3 +60,17 @@ def test_compare_shows_the_cluster_that_failed(tmp_path: Path, monkeypatch: pyte
         command("run", "--file", file, "--out", cluster, "--subject", "commit=c1", "--subject", f"cluster={cluster}")
         command("history", "import", cluster)
     assert "pass became fail" in command("history", "compare", "cluster=us", "commit=c1").out
+
+
+@pytest.mark.slow
+def test_an_accepted_failure_hides_no_dropped_objective(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The override is about the objective that is left."""
+    begun(tmp_path, monkeypatch)
+    put("failed", TOO_STRICT)
+    both = "[{converge: one-leader, within: 500ms}, {id: dropped, converge: one-leader, within: 1s}]"
+    write_documents(Path("docs"), document(scenario_text(objectives=both)))
+    Path(".gitignore").unlink()
+    accepted()
+    committed("two objectives and an override")
+    ended = command("gate", "check", "--subject", "commit=c1", "--policy-ref", "main", "--overrides-ref", "main")
+    assert (ended.code, "dropped" in ended.out) == (2, True), ended.out

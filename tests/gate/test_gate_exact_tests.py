@@ -136,3 +136,12 @@ def test_scipy_says_the_same() -> None:
         old, new = values[:old_runs], values[old_runs:]
         exact = stats.mannwhitneyu(new, old, alternative="greater", method="exact").pvalue
         assert rank_test([Span(n, n) for n in old], [Span(n, n) for n in new]).p == pytest.approx(exact, abs=1e-9)
+
+
+def test_the_runs_of_hundreds_of_clusters_are_compared() -> None:
+    """Both distributions are symmetric, so half of each lies beyond its middle."""
+    new = [Span(2 * time, 2 * time) for time in range(1101)]
+    old = [Span(time, time) for time in (1, 1099, 2199)]
+    assert rank_test(old, new).p == 0.5
+    assert fisher_power(551, new_runs=1101, fails=0.5) == pytest.approx(0.5)
+    assert rank_power(0.01, old_runs=3, new_runs=1101, slower=0.9) == rank_power(0.01, old_runs=3, new_runs=60, slower=0.9)

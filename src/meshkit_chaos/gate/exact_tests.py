@@ -10,8 +10,13 @@ from __future__ import annotations
 from bisect import bisect_left, bisect_right
 from collections.abc import Sequence
 from functools import lru_cache
-from math import comb
-from typing import NamedTuple
+from itertools import accumulate
+from math import comb, exp, log
+from operator import sub
+from typing import Final, NamedTuple
+
+_POWER_OF: Final = 60
+"""Of more new runs, the power of so many is told: it grows little from there, and its cost with the square."""
 
 
 class Span(NamedTuple):
@@ -60,7 +65,16 @@ def fisher_power(needs: int | None, *, new_runs: int, fails: float) -> float:
     """The chance of at least ``needs`` failures in new runs that each fail with chance ``fails``: a binomial tail."""
     if needs is None:
         return 0.0
-    return sum(comb(new_runs, k) * fails**k * (1 - fails) ** (new_runs - k) for k in range(needs, new_runs + 1))
+    return min(1.0, sum(_binomial(k, new_runs, fails) for k in range(needs, new_runs + 1)))
+
+
+def _binomial(k: int, n: int, chance: float) -> float:
+    if chance in (0, 1):
+        return float(k == n * chance)
+    try:
+        return comb(n, k) * chance**k * (1 - chance) ** (n - k)
+    except OverflowError:  # from about a thousand runs on, the number of ways fits no float
+        return exp(log(comb(n, k)) + k * log(chance) + (n - k) * log(1 - chance))
 
 
 def surely_longer(one: Span, other: Span) -> bool:
@@ -87,24 +101,7 @@ def rank_test(old: Sequence[Span], new: Sequence[Span]) -> RankTest:
     counts = _pair_counts(len(old), len(new))
     wins = sure_wins(old, new)
     every = comb(len(old) + len(new), len(new))
-    return RankTest(sum(ways for won, ways in counts.items() if won >= wins) / every, 1 / every)
-
-
-def _ways(values: tuple[int, ...], take: int) -> dict[int, int]:
-    """In how many ways so many of the values sum to each total. Each polynomial is one large integer, so this is fast."""
-    width = comb(len(values), take).bit_length() + 1
-    by_count = [1] + [0] * take
-    for value in values:
-        for count in range(take, 0, -1):
-            by_count[count] += by_count[count - 1] << (width * value)
-    packed, mask = by_count[take], (1 << width) - 1
-    found, total = {}, 0
-    while packed:
-        if ways := packed & mask:
-            found[total] = ways
-        packed >>= width
-        total += 1
-    return found
+    return RankTest(sum(counts[wins:]) / every, 1 / every)
 
 
 def rank_power(level: float, *, old_runs: int, new_runs: int, slower: float) -> float:
@@ -114,6 +111,7 @@ def rank_power(level: float, *, old_runs: int, new_runs: int, slower: float) -> 
     ``slower = k / (k + 1)``: from the longest time down, the next is a new one with chance ``k a / (k a + b)``, with a new and
     b old times left. Source: E. L. Lehmann, *Annals of Mathematical Statistics* 24 (1953) 23-43.
     """
+    new_runs = min(new_runs, _POWER_OF)
     least_wins = rank_needs(level, old_runs=old_runs, new_runs=new_runs)
     if least_wins is None:
         return 0.0
@@ -130,18 +128,27 @@ def rank_needs(level: float, *, old_runs: int, new_runs: int) -> int | None:
     counts = _pair_counts(old_runs, new_runs)
     needs = None
     for wins in range(old_runs * new_runs, -1, -1):
-        tail += counts.get(wins, 0)
+        tail += counts[wins]
         if tail / all_of_them > level:
             break
         needs = wins
     return needs
 
 
-@lru_cache(maxsize=256)
-def _pair_counts(old_runs: int, new_runs: int) -> dict[int, int]:
-    """In how many orders the new ones win so many pairs: sums of distinct ranks, less the least such sum."""
-    least = new_runs * (new_runs - 1) // 2
-    return {total - least: ways for total, ways in _ways(tuple(range(old_runs + new_runs)), new_runs).items()}
+@lru_cache(maxsize=32)
+def _pair_counts(old_runs: int, new_runs: int) -> tuple[int, ...]:
+    """In how many orders the new ones win 0, 1, 2 … pairs.
+
+    These are the coefficients of the Gaussian binomial: the product of ``(1 - q**(many + i)) / (1 - q**i)``, i from 1 to few.
+    """
+    few, many = sorted((old_runs, new_runs))
+    counts = [1]
+    for i in range(1, few + 1):
+        counts += [0] * many
+        counts[many + i :] = list(map(sub, counts[many + i :], counts))
+        for start in range(i):
+            counts[start::i] = accumulate(counts[start::i])
+    return tuple(counts)
 
 
 @lru_cache(maxsize=256)
