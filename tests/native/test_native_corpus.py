@@ -22,7 +22,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 SCRIPT = "print('hello')\n"
 C = '#include <stdio.h>\nint main(void) { puts("hello"); return 0; }\n'
 RUST = 'fn main() { println!("hello"); }\n'
-GO = 'package main\n\nimport "fmt"\n\nfunc main() { fmt.Println("hello") }\n'
+GO = 'package main\n\nfunc main() { println("hello") }\n'
 
 
 def tool(name: str) -> str:
@@ -61,8 +61,8 @@ def rust_program(folder: Path, *flags: str) -> Path:
     return folder / "hello-rust"
 
 
-def go_program(folder: Path, *flags: str, source: str = GO, **target: str) -> Path:
-    (folder / "hello.go").write_text(source)
+def go_program(folder: Path, *flags: str, **target: str) -> Path:
+    (folder / "hello.go").write_text(GO)
     own = {"CGO_ENABLED": "0", "GOTOOLCHAIN": "local", "GOFLAGS": "-p=2", "GOCACHE": str(folder / "cache")}
     env = {**os.environ, **own, **target}
     made(str(one(package("go"), "bin/go")), "build", *flags, "-o", "hello-go", "hello.go", folder=folder, env=env)
@@ -104,8 +104,7 @@ def test_a_small_go_program_is_known_stripped_or_not(tmp_path: Path) -> None:
 
 def test_a_real_program_for_macos_is_known_and_not_for_here(tmp_path: Path) -> None:
     """A Mach-O file by Go: native, for its own platform, and refused for this one."""
-    source = 'package main\n\nfunc main() { println("hello") }\n'
-    facts = verify(go_program(tmp_path, source=source, GOOS="darwin", GOARCH="arm64"))
+    facts = verify(go_program(tmp_path, GOOS="darwin", GOARCH="arm64"))
     assert (facts.format, facts.binary_class, facts.toolchain, facts.platforms) == ("mach-o", "native", "go", ("osx-arm64",))
     assert "/usr/lib/libSystem.B.dylib" in facts.linked
     assert objections(facts, demand="required", wanted="osx-arm64") == ()
@@ -171,8 +170,9 @@ def nuitka(folder: Path) -> Path:
     package("nuitka")
     tool("cc")
     (folder / "hello.py").write_text(SCRIPT)
-    options = ("--mode=accelerated", "--jobs=1", "--lto=no", "--assume-yes-for-downloads")
-    made(sys.executable, "-m", "nuitka", *options, "hello.py", folder=folder)
+    options = ("--mode=accelerated", "--jobs=1", "--lto=no", "--static-libpython=no", "--assume-yes-for-downloads")
+    unoptimised = {**os.environ, "CCFLAGS": "-Og"}  # quicker to compile; with -O0 it does not link
+    made(sys.executable, "-m", "nuitka", *options, "hello.py", folder=folder, env=unoptimised)
     return folder / "hello.bin"
 
 

@@ -175,16 +175,22 @@ def git(folder: Path, *words: str) -> str:
 
 
 def copy_project(to: Path) -> None:
-    """The project's files as they are in the working tree, without what is ignored.
+    """The project's files that jobs use, as they are in the working tree.
 
     But for the policy's schedule, as a night of a test comes at any hour, and what it says of simulated ones: some are.
+    Rooms that hold only code are links, or every job would clone and compile them anew: no test may write there.
     """
-    listed = git(ROOT, "ls-files", "--cached", "--others", "--exclude-standard", "-z")
+    rooms = [path.parent for path in ROOT.glob("src/meshkit_chaos/*/__init__.py")]
+    linked = [room.relative_to(ROOT) for room in rooms if not any(room.rglob("*.yaml"))]
+    left_out = [f":!{folder}" for folder in ("tests", "docs", "bench", *linked)]
+    listed = git(ROOT, "ls-files", "--cached", "--others", "--exclude-standard", "-z", "--", *left_out)
     for name in filter(None, listed.split("\0")):
         source = ROOT / name
         if source.is_file():
             target = to / name
             target.parent.mkdir(parents=True, exist_ok=True)
             shutil.copy2(source, target)
+    for room in linked:
+        (to / room).symlink_to(ROOT / room)
     policy = to / "chaos-gate.yaml"
     policy.write_text(re.sub(r"^nightly:.*\n", "simulated: accepted\n", policy.read_text(), flags=re.MULTILINE))

@@ -27,9 +27,12 @@ def corner(tmp_path: Path, etcd: None) -> Iterator[Corner]:
     """A job's workspace; whatever is left in it is ended in any case."""
     place = Corner(tmp_path)
     (tmp_path / "src").symlink_to(ROOT / "src")
+    lab = (ROOT / "src/meshkit_chaos/demo/etcd-lab.yaml").read_text()
+    # a busy machine misses scrapes of 200 ms, and the run would end before its fault
+    (tmp_path / "etcd-lab.yaml").write_text(lab.replace("every: 200ms", "every: 500ms\n  timeout: 500ms"))
     place.extra = {
         "PATH": f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}",
-        "ENVIRONMENT": "src/meshkit_chaos/demo/etcd-lab.yaml",
+        "ENVIRONMENT": "etcd-lab.yaml",
         "SHARD": "1/2",
         "GITHUB_SHA": "4f1c9e2",
         "GITHUB_REF_NAME": "main",
