@@ -4,12 +4,12 @@ VENV   ?= .venv
 OUT    ?= chaos-results/demo-$(shell date +%Y%m%d-%H%M%S)
 WORKERS ?= 2
 # tests of the lab wait for real meshes more than they compute
-SLOW_WORKERS ?= 3
+SLOW_WORKERS ?= 4
 BIN := $(VENV)/bin
 # most of what the tools bring is never imported, and the rest is compiled when it is
-INSTALL := $(BIN)/python -m pip install -q --disable-pip-version-check --no-compile
+INSTALL := $(BIN)/python -m pip install -q --disable-pip-version-check --no-compile --no-deps
 # each half of `ci` remembers its own failures, since they run side by side
-PYTEST = $(BIN)/python -m pytest -o cache_dir=.pytest_cache/$@
+PYTEST = $(BIN)/python -m pytest -o cache_dir=.pytest_cache/$@ -p tests.costs --durations 25
 # a file stays with one worker, which builds its fixtures once
 BY_FILE := -n $(WORKERS) --dist loadfile --no-loadscope-reorder
 # images of containers often forbid it; every process of the tests would then compile all that it imports
@@ -30,10 +30,10 @@ quick: $(VENV)/.dev  ## The fast tests alone.
 	$(BIN)/python -m pytest $(BY_FILE) -m "not slow"
 
 lab: $(VENV)/.ci  ## The half of `ci` that waits for real meshes.
-	MESHKIT_CHAOS_THOROUGH=1 $(PYTEST) -n $(SLOW_WORKERS) --dist worksteal --durations 25 -m lab
+	MESHKIT_CHAOS_THOROUGH=1 $(PYTEST) -n $(SLOW_WORKERS) --dist worksteal -m lab
 
-rest: $(VENV)/.ci  ## The half that computes meanwhile.
-	MESHKIT_CHAOS_THOROUGH=1 $(PYTEST) $(BY_FILE) --durations 25 -m "not lab"
+rest: $(VENV)/.ci  ## The half that computes meanwhile, and gives way to it.
+	MESHKIT_CHAOS_THOROUGH=1 nice -n 5 $(PYTEST) $(BY_FILE) -m "not lab"
 
 check: $(VENV)/.dev  ## Formatting, lint, types, import contract.
 	$(BIN)/ruff format --check .
@@ -55,21 +55,24 @@ lock:  ## Pin all dependencies again (needs uv).
 	  pyproject.toml --all-extras --group dev -c requirements/lab.txt -o requirements/dev.txt
 	uv pip compile -q --universal --generate-hashes --python-version 3.11 --no-header --no-emit-index-url --no-annotate \
 	  pyproject.toml --all-extras --group dev --group ci -c requirements/dev.txt -o requirements/ci.txt
+	echo pip | uv pip compile -q --universal --generate-hashes --python-version 3.11 --no-header --no-emit-index-url --no-annotate \
+	  - -o requirements/pip.txt
 
 clean:  ## Remove what make made. Results are left alone.
 	rm -rf $(VENV) .pytest_cache .mypy_cache .ruff_cache .hypothesis .import_linter_cache
 
 $(VENV)/bin/python:
 	$(PYTHON) -m venv $(VENV)
+	$(INSTALL) --require-hashes -r requirements/pip.txt
 
 $(VENV)/.lab: requirements/lab.txt pyproject.toml | $(VENV)/bin/python
 	$(INSTALL) --require-hashes -r requirements/lab.txt
-	$(INSTALL) --no-deps -e .
+	$(INSTALL) -e .
 	touch $@
 
 $(VENV)/.dev: requirements/dev.txt pyproject.toml | $(VENV)/bin/python
 	$(INSTALL) --require-hashes -r requirements/dev.txt
-	$(INSTALL) --no-deps --no-build-isolation -e .
+	$(INSTALL) --no-build-isolation -e .
 	touch $@ $(VENV)/.lab
 
 $(VENV)/.ci: requirements/ci.txt $(VENV)/.dev

@@ -57,6 +57,7 @@ def test_a_mesh_stays_marked_until_it_is_whole(mesh: FileMesh, tmp_path: Path, m
 
 
 @pytest.mark.slow
+@pytest.mark.lab
 def test_the_next_machine_knows_that_the_mesh_was_left_broken(
     mesh: FileMesh, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

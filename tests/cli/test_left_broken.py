@@ -12,6 +12,7 @@ DOCUMENTS = ("verdict.json", "summary.md", "report.html", "junit.xml")
 
 
 @pytest.mark.slow
+@pytest.mark.lab
 @pytest.mark.parametrize(
     ("start", "ready", "told"),
     [

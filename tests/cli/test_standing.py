@@ -38,7 +38,7 @@ from meshkit_chaos.errors import EnvironmentBusy
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.run.recovery import read_facts, touched_nothing
 
-pytestmark = pytest.mark.slow  # real meshes that stand and are left behind
+pytestmark = [pytest.mark.slow, pytest.mark.lab]  # real meshes that stand and are left behind
 
 LAB = "listeners"
 

@@ -217,6 +217,7 @@ def test_what_is_missing_on_this_machine_is_told_before_anything_is_registered(
 
 
 @pytest.mark.slow
+@pytest.mark.lab
 @pytest.mark.parametrize("fault", ["pause", "kill"])
 def test_a_whole_run_on_a_mesh_that_already_runs(mesh: Mesh, tmp_path: Path, fault: str) -> None:
     """The fault bites, the mesh recovers, the verdict is pass, and every member is up as before."""
@@ -254,6 +255,7 @@ def test_a_lever_that_lies_makes_the_run_invalid(mesh: Mesh, tmp_path: Path) -> 
 
 
 @pytest.mark.slow
+@pytest.mark.lab
 def test_an_undo_that_fails_leaves_it_dirty_until_it_is_recovered(
     mesh: Mesh, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -303,6 +305,7 @@ def under_a_lever(mesh: Mesh, hold: str) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.lab
 def test_a_lever_of_the_operator_is_pulled_and_undone(mesh: Mesh, tmp_path: Path) -> None:
     """A whole run on a mesh that already runs: it is missed, comes back, and all is as before."""
     under_a_lever(mesh, "2500ms")
@@ -312,6 +315,7 @@ def test_a_lever_of_the_operator_is_pulled_and_undone(mesh: Mesh, tmp_path: Path
 
 
 @pytest.mark.slow
+@pytest.mark.lab
 def test_the_watchdog_undoes_a_lever_of_the_operator(mesh: Mesh, tmp_path: Path) -> None:
     """kill -9 of the runner while it is in force: it is undone at once, by what the environment says."""
     under_a_lever(mesh, "60s")
@@ -330,6 +334,7 @@ def settled_record(out: Path) -> Record:
 
 
 @pytest.mark.slow
+@pytest.mark.lab
 def test_a_lever_in_flight_is_ended_before_anything_is_undone(mesh: Mesh, tmp_path: Path) -> None:
     """A pause that is still on its way when the runner is killed does not come true after the undo."""
     mesh.write_scenario("pause", "60s")

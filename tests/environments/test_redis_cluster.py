@@ -10,6 +10,7 @@ from command_lines import command
 
 pytestmark = [
     pytest.mark.slow,
+    pytest.mark.lab,
     pytest.mark.skipif(not (shutil.which("redis-server") and shutil.which("redis-cli")), reason="needs Redis 7 or later"),
 ]
 MESH = """

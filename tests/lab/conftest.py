@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import importlib.util
 import math
+import os
 import statistics
 import sys
 from collections.abc import Callable, Iterator
@@ -27,6 +28,15 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     for item in items:
         if item.path.is_relative_to(_HERE):
             item.add_marker(pytest.mark.lab)
+
+
+def pytest_collection_finish(session: pytest.Session) -> None:
+    """A worker of ``make lab`` leads a session of its own, as the members that it has to keep up with do.
+
+    Linux divides the processor among sessions first (autogroups, sched(7)): else all tests together would get one share.
+    """
+    if hasattr(session.config, "workerinput") and session.config.getoption("markexpr") == "lab":
+        os.setsid()
 
 
 @pytest.fixture(scope="session")

@@ -1,0 +1,63 @@
+"""A plugin, ``-p tests.costs``, that tells where the time of the tests went: by folder, and the dearest files.
+
+Processor time is that of the worker and of every process that was waited for. Orphans, such as the members of a killed
+runner, and containers are missing from it.
+"""
+
+from __future__ import annotations
+
+import os
+from collections import defaultdict
+from collections.abc import Generator
+from dataclasses import dataclass
+
+import pytest
+
+_USED = pytest.StashKey[float]()
+_ROWS = 8
+
+
+@dataclass
+class Cost:
+    """Seconds that some tests took, their fixtures included."""
+
+    tests: int = 0
+    clock: float = 0.0
+    processor: float = 0.0
+
+
+def processor_used() -> float:
+    times = os.times()
+    return times.user + times.system + times.children_user + times.children_system
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_protocol(item: pytest.Item) -> None:
+    item.stash[_USED] = processor_used()
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+    """The report of each phase carries its processor time out of the worker."""
+    report = yield
+    before, item.stash[_USED] = item.stash[_USED], processor_used()
+    report.processor = item.stash[_USED] - before
+    return report
+
+
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
+    whole, folders, files = Cost(), defaultdict(Cost), defaultdict(Cost)
+    for report in (one for alike in terminalreporter.stats.values() for one in alike if hasattr(one, "processor")):
+        file = report.fspath.removeprefix("tests/")
+        for cost in (whole, folders[file.partition("/")[0] + "/"], files[file]):
+            cost.tests += report.when == "setup"
+            cost.clock += report.duration
+            cost.processor += report.processor
+    terminalreporter.section("costs")
+    terminalreporter.write_line("   clock  processor  tests")
+    for name, cost in [("all", whole), *dearest(folders), *dearest(files)]:
+        terminalreporter.write_line(f"{cost.clock:6.0f} s {cost.processor:8.0f} s {cost.tests:6}  {name}")
+
+
+def dearest(costs: dict[str, Cost]) -> list[tuple[str, Cost]]:
+    return sorted(costs.items(), key=lambda named: -named[1].processor)[:_ROWS]
