@@ -22,17 +22,23 @@ pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
 NIGHTLY = (ROOT / ".github/workflows/chaos-nightly.yml").read_text()
 
 
+def write_slower_demo(workspace: Path) -> None:
+    """A busy machine misses the demo's scrapes, and the run would end before its fault. No limit may be under two scrapes."""
+    demo = "src/meshkit_chaos/demo"
+    (workspace / demo).mkdir(parents=True)
+    for file in (ROOT / demo).glob("*.yaml"):
+        text = file.read_text().replace("every: 200ms", "every: 500ms").replace("within: 500ms", "within: 1s")
+        (workspace / demo / file.name).write_text(text)
+
+
 @pytest.fixture
 def corner(tmp_path: Path, etcd: None) -> Iterator[Corner]:
     """A job's workspace; whatever is left in it is ended in any case."""
     place = Corner(tmp_path)
-    (tmp_path / "src").symlink_to(ROOT / "src")
-    lab = (ROOT / "src/meshkit_chaos/demo/etcd-lab.yaml").read_text()
-    # a busy machine misses scrapes of 200 ms, and the run would end before its fault
-    (tmp_path / "etcd-lab.yaml").write_text(lab.replace("every: 200ms", "every: 500ms\n  timeout: 500ms"))
+    write_slower_demo(tmp_path)
     place.extra = {
         "PATH": f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}",
-        "ENVIRONMENT": "etcd-lab.yaml",
+        "ENVIRONMENT": "src/meshkit_chaos/demo/etcd-lab.yaml",
         "SHARD": "1/2",
         "GITHUB_SHA": "4f1c9e2",
         "GITHUB_REF_NAME": "main",
