@@ -243,11 +243,12 @@ class Actor:
                 async with asyncio.timeout(_TOLL_WITHIN_S):
                     self.look_again(self.holding & {node}, await self._environment.observe())
             return
+        within_s = _TOLL_WITHIN_S + kind_of(self._plan.environment).acts_late_by(self._plan.environment).seconds
         try:
-            async with asyncio.timeout(_TOLL_WITHIN_S):
+            async with asyncio.timeout(within_s):
                 missing = await self._missing(injection, injection.fault.toll)
         except TimeoutError:
-            missing = dict.fromkeys(injection.aim.targets, f"it could not be observed within {_TOLL_WITHIN_S:g} s")
+            missing = dict.fromkeys(injection.aim.targets, f"it could not be observed within {within_s:g} s")
         self._tell_effect(node, injection, missing, injection.fault.toll_doc)
 
     @property
@@ -391,5 +392,5 @@ def _held_for(step: FaultStep, deadline: Duration) -> Duration:
     return deadline if step.hold is None else max(step.hold, step.ramp.over if step.ramp else step.hold)
 
 
-def _say(error: BaseException, limit: Duration) -> str:
-    return f"the levers did not answer within {limit}" if isinstance(error, TimeoutError) else str(error)
+def _say(error: ChaosError | TimeoutError, limit: Duration) -> str:
+    return f"the levers did not answer within {limit}" if isinstance(error, TimeoutError) else error.with_hint

@@ -53,8 +53,9 @@ class Cleaner:
             self._state = owned_state(self._environment)
 
     def left_by(self, record: Record) -> bool:
-        """Whether a run that came to its end left an environment dirty that outlives it."""
-        return self._environment is not None and not settled(record)
+        """Whether a run that came to its end left an environment dirty that outlives it, or containers or pods of its own."""
+        stays = record.started is not None and kind_of(record.started.plan.environment).outlives_boots
+        return (stays or self._environment is not None) and not settled(record)
 
     async def clean(self, record: Record, reason: str | None) -> bool:
         """Whether all was undone in the end. ``reason``: why the runner is gone; None where its journal has its end."""

@@ -11,6 +11,7 @@ from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, Final
 
 from meshkit_chaos.clock import Clock
+from meshkit_chaos.environments.gateway import watch_gateway
 from meshkit_chaos.environments.protocol import Environment
 from meshkit_chaos.errors import ChaosError, JournalUnwritable
 from meshkit_chaos.faults import CATALOGUE, MemberState
@@ -230,13 +231,13 @@ class Engine:
         try:
             members = await self._environment.deploy()
         except ChaosError as error:
-            self.fact(ev.DeployFailed(reason="; ".join(filter(None, (error.message, error.hint)))))
+            self.fact(ev.DeployFailed(reason=error.with_hint))
             return
         self._start_measuring()
         self.fact(ev.DeployDone(members=members))
 
     def _start_measuring(self) -> None:
-        self._measuring.start(self._watch_members)
+        self._measuring.start(self._watch_members, lambda: watch_gateway(self._environment, self.fact))
 
     def _sight_of(self, sampler: Sampling) -> Sight:
         return Sight(

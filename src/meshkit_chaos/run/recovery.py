@@ -266,8 +266,9 @@ class _Recovery:
             left = await driver.sweep(description, marker=marker, data=intended[1].data if intended else "")
         else:
             self._hide(environment)
-            for logged in await driver.collect_logs(environment, self._run_folder / LOGS):
-                self._note(logged)
+            if self._journal is not None or self._record.crashed:  # finished results stay as they are
+                for logged in await driver.collect_logs(environment, self._run_folder / LOGS):
+                    self._note(logged)
             left = await environment.teardown()
             self._tell_leaks(environment)
             await environment.close()
