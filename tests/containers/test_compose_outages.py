@@ -9,9 +9,12 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
 
 import pytest
+from lab_runs import Corner
 from own_engine import OwnEngine
-from small_project import MESH, SERVER, deployed
+from small_project import MESH, SCENARIOS, SERVER, deployed, write_project
+from test_compose_crashes import reach
 
+from meshkit_chaos.journal.events import FaultInjected
 from meshkit_chaos.slo import Duration, TcpCheck
 
 pytestmark = [pytest.mark.slow, pytest.mark.lab]
@@ -81,3 +84,18 @@ def test_the_trial_of_the_kernel_leaves_nothing_when_it_is_killed(engine: OwnEng
             await until_clean(engine)
 
     asyncio.run(killed())
+
+
+def test_an_engine_that_is_away_until_the_run_is_over(corner: Corner, engine: OwnEngine) -> None:
+    """The mesh is not blamed, and the watchdog removes the project once the Engine is back."""
+    write_project(corner.folder, ONE, ALONE)
+    scenarios = SCENARIOS.partition("  - id: everything")[0].replace("{within: 20s}", "{within: 1s, verify: [answers]}")
+    (corner.folder / "chaos-scenarios.yaml").write_text(scenarios.replace("timeout: 2s", "every: 200ms, timeout: 2s"))
+    run = corner.run("crash")
+    reach(run, FaultInjected)
+    engine.stop()
+    assert run.ended(within=180) == 3
+    engine.start()
+    assert "the way to the members: the Docker Engine" in run.said()
+    assert "fail" not in {finding.verdict for finding in run.verdict().findings}
+    asyncio.run(until_clean(engine))
