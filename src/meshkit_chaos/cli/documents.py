@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import codecs
 import dataclasses
+import re
 import sys
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, cast
@@ -41,6 +43,8 @@ if TYPE_CHECKING:
     from meshkit_chaos.scenario.schema import DocumentKind
 
 _ENVIRONMENT_KEYS: Final = frozenset({"members", "command", "ports", "joined", "roles"})
+_FOREIGN_KEYS: Final = {b"services": "a compose file", b"apiVersion": "a manifest of Kubernetes"}
+_OWN_KEYS: Final = frozenset({b"scenarios", b"members", b"tests", b"routes", b"requirements", b"overrides", b"clusters"})
 CANNOT_RUN: Final = 2
 
 
@@ -88,7 +92,13 @@ def lint_command(
     if target and environment is None:
         raise UsageError("--target asks the members of an environment", hint="name it: --env ENV")
     for file in files or _usual():
-        problems += _lint_one(file, linting, sources)
+        data = read_document(file)
+        if what := _foreign(data):
+            say(f"{file} is {what}: skipped")
+        else:
+            problems += _lint_one(file, data, linting, sources)
+    if not sources:
+        raise UsageError("no document of meshkit-chaos was given", hint="name the scenarios, or the environment's document")
     problems = list(dict.fromkeys(_only_asked(problems) if target else problems))
     match form:
         case "json":
@@ -147,8 +157,14 @@ def _exported(exposition: Path | None, live: str | None, target: str | None) -> 
     return saved_page(exposition) if exposition is not None else fetched_page(str(live))
 
 
-def _lint_one(file: Path, linting: _Linting, sources: dict[str, bytes]) -> tuple[Problem, ...]:
-    data = sources[str(file)] = read_document(file)
+def _foreign(data: bytes) -> str:
+    """What else a file is that `*.yaml` found. Told by its lines: other tools allow YAML that our documents do not."""
+    keys = set(re.findall(rb"^(\w+):", data.removeprefix(codecs.BOM_UTF8), re.MULTILINE))
+    return "" if keys & _OWN_KEYS else next((what for key, what in _FOREIGN_KEYS.items() if key in keys), "")
+
+
+def _lint_one(file: Path, data: bytes, linting: _Linting, sources: dict[str, bytes]) -> tuple[Problem, ...]:
+    sources[str(file)] = data
     if file.name == MODULES:
         return _lint_modules(file, data)
     keys = _keys(file, data)

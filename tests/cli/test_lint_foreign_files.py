@@ -1,0 +1,18 @@
+"""``lint *.yaml`` also finds the files of other tools."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+from command_lines import command
+
+ETCD = Path(__file__).parents[2] / "examples" / "etcd"
+
+
+@pytest.mark.parametrize("foreign", ["compose.yaml", "kubernetes/k8s/etcd.yaml"])
+def test_they_are_skipped_unless_nothing_else_is_given(foreign: str) -> None:
+    """A lint that checked nothing is not green."""
+    beside = command("lint", str(ETCD / foreign), str(ETCD / "etcd-compose.yaml"))
+    assert (beside.code, "skipped" in beside.err) == (0, True)
+    assert command("lint", str(ETCD / foreign)).code == 4
