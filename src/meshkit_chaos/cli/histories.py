@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Mapping
 from contextlib import AbstractContextManager
+from pathlib import Path
 from typing import TYPE_CHECKING, Final, TypeVar
 
 import click
@@ -45,20 +46,27 @@ def placed(command: _Command) -> _Command:
     return HISTORY(ARTIFACTS(command))
 
 
-def open_history(location: str = PLACE, *, artifacts: str | None = None, make: bool = False) -> History:
+def open_history(
+    location: str = PLACE, *, artifacts: str | None = None, make: bool = False, rebuilding: bool = False
+) -> History:
     """Open a history; with ``make``, begin one where there is none. Close it when done.
 
     Raises HistoryProblem (exit 2) where there is none or it cannot be used, UsageError (exit 4) for what is no location.
     """
+    from meshkit_chaos.history.lost_index import refuse_lost_index  # noqa: PLC0415  # start-up time
     from meshkit_chaos.history.places import open_place  # noqa: PLC0415  # start-up time
 
+    if not rebuilding:
+        refuse_lost_index(Path(location))
     return open_place(location, SystemClock(), artifacts=artifacts, make=make, retry=_retry())
 
 
 def read_history(location: str, *, artifacts: str | None) -> AbstractContextManager[History | PlainHistory]:
     """The same for one short look that writes nothing: it starts sooner."""
+    from meshkit_chaos.history.lost_index import refuse_lost_index  # noqa: PLC0415  # start-up time
     from meshkit_chaos.history.places import read_place  # noqa: PLC0415  # start-up time
 
+    refuse_lost_index(Path(location))
     return read_place(location, SystemClock(), artifacts=artifacts, retry=_retry())
 
 

@@ -34,7 +34,7 @@ def verify_command(history: str, artifacts: str | None, form: str) -> int:
 @FORMAT
 def rebuild_command(history: str, artifacts: str | None, form: str) -> int:
     """Make the index again from bundles and marks, as after a new version that judges better. Ends with 2 for any problem."""
-    with open_history(history, artifacts=artifacts, make=True) as opened:
+    with open_history(history, artifacts=artifacts, make=True, rebuilding=True) as opened:
         return _tell(rebuild(opened, documents=derived_documents), form)
 
 
