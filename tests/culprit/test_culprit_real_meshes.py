@@ -19,7 +19,7 @@ from made_up_repository import MadeUpRepository, retries, silence
 import meshkit_chaos
 from meshkit_chaos.environments.processes import words_of
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.lab]
 PACKS = Path(meshkit_chaos.__file__).with_name("packs")
 BISECT = ("bisect", "--good", "good")
 KILLS = int(os.environ.get("MESHKIT_CHAOS_BISECT_KILLS", "12"))

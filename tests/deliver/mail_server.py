@@ -22,7 +22,7 @@ from served import certificates
 USER, PASSWORD = "chaos", "a-mail-password"
 
 
-@dataclass(slots=True)
+@dataclass  # no slots: Python 3.11.2 cannot list the members then, which aiosmtpd does
 class Mailbox:
     """``mails``: what was taken in, with who it is for. ``replies``: given instead, by SMTP command, first come first."""
 

@@ -330,7 +330,10 @@ def test_each_process_gets_its_own_limit_back(run: Callable[[str, ConditionName,
     async def work(environment: ProcessEnvironment) -> None:
         def limits() -> list[int]:
             found = [one for one in find_marked(environment.marker) if one.member == "node-1"]
-            return sorted(resource.prlimit(one.pid, resource.RLIMIT_NOFILE)[0] for one in found)
+            try:
+                return sorted(resource.prlimit(one.pid, resource.RLIMIT_NOFILE)[0] for one in found)
+            except ProcessLookupError:  # a launcher of Python that has just ended
+                return limits()
 
         while limits() != [300, 400]:  # noqa: ASYNC110  # other processes have no event
             await asyncio.sleep(0.05)
