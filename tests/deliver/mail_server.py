@@ -109,7 +109,8 @@ class _Free(Controller):
         for session in self.sessions:
             for transport in (session.transport, session._original_transport):
                 if isinstance(transport, asyncio.WriteTransport):
-                    transport.abort()
+                    with suppress(AttributeError):  # Python 3.11.2 raises it for TLS that is closed already
+                        transport.abort()
         await asyncio.sleep(0.01)  # a transport that was aborted is gone some turns later
 
     def _trigger_server(self) -> None:
