@@ -123,7 +123,7 @@ class Bisection:
 
     def _exchange(self) -> None:
         if self.share is not None:
-            from meshkit_chaos.history.places import opened_shelf  # noqa: PLC0415  # it brings SQLAlchemy along
+            from meshkit_chaos.history.places import opened_shelf  # noqa: PLC0415  # start-up time
 
             with opened_shelf(self.share) as shared:
                 self.log.exchange(shared)

@@ -72,7 +72,7 @@ def export_command(folder: Path, history: str, artifacts: str | None, drawn: int
     """Write the pages as files into DIR, which is new, empty or an earlier export. They need no server."""
     from meshkit_chaos.dashboard.export import evidence_files, export  # noqa: PLC0415  # templates are for those who need them
     from meshkit_chaos.dashboard.monitoring.feeds import Feeds  # noqa: PLC0415  # as above
-    from meshkit_chaos.dashboard.shared.downloads import download  # noqa: PLC0415  # as below
+    from meshkit_chaos.dashboard.shared.downloads import download  # noqa: PLC0415  # as above
     from meshkit_chaos.dashboard.site import Site  # noqa: PLC0415  # as above
 
     def progress(count: int) -> None:
