@@ -2,7 +2,7 @@
 
 import os
 import threading
-from http.server import BaseHTTPRequestHandler, HTTPServer
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import httpx2
 
@@ -22,14 +22,14 @@ class Answering(BaseHTTPRequestHandler):
     def do_GET(self):
         self.send_response_only(200)
         self.end_headers()
-        self.wfile.write(threading.current_thread().answer.encode())
+        self.wfile.write(self.server.answer.encode())
 
 
 class Member(threading.Thread):
     def __init__(self, name, answer):
         super().__init__(name=name, daemon=True)
-        self.answer = answer
-        self.server = HTTPServer(("127.0.0.1", 0), Answering)
+        self.server = ThreadingHTTPServer(("127.0.0.1", 0), Answering)
+        self.server.answer = answer
 
     def run(self):
         with self.server:
