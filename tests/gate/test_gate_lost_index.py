@@ -1,12 +1,16 @@
-"""Losing the index of a history takes no failure away."""
+"""An index that is lost, emptied or put back from a backup takes no failure away."""
 
 from __future__ import annotations
 
+import shutil
 from pathlib import Path
 
 import pytest
 from command_lines import command
-from gate_repository import AT, TOO_STRICT, begun, put
+from gate_repository import AT, TOO_STRICT, begun, check, put
+
+from meshkit_chaos.campaign.results import read_results
+from meshkit_chaos.cli import gate_unindexed
 
 
 def test_nothing_goes_on_until_it_is_rebuilt(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -18,3 +22,68 @@ def test_nothing_goes_on_until_it_is_rebuilt(tmp_path: Path, monkeypatch: pytest
         assert (ended.code, "history rebuild" in ended.err) == (2, True)
     assert command("history", "rebuild").code == 0
     assert command("gate", "check", *AT).code == 1
+
+
+INDEX = Path("chaos-history/index.sqlite")
+
+
+@pytest.fixture
+def backup(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """A copy of the index from when c1 had only passed."""
+    begun(tmp_path, monkeypatch)
+    put("passed")
+    return shutil.copy(INDEX, tmp_path / "backup")
+
+
+@pytest.mark.parametrize("emptied", [False, True])
+def test_a_failure_that_the_index_lacks_closes_the_gate(backup: Path, emptied: bool) -> None:
+    """Although the index has a pass of the build."""
+    put("failed", TOO_STRICT)
+    INDEX.write_bytes(b"" if emptied else backup.read_bytes())
+    assert command("history", "import", "results/passed").code == 0
+    ended = check()
+    assert ended.code == 2
+    assert "the index lacks a result of this build (leader-killed: fail" in ended.out
+    assert command("history", "rebuild").code == 0
+    assert check().code == 1
+
+
+def test_what_other_writers_have_under_way_holds_no_release_up(backup: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Unless it is more than they can have."""
+    put("another", TOO_STRICT, commit="c2")
+    put("again")
+    shutil.copy(backup, INDEX)
+    ended = check()
+    assert (ended.code, "the index lacks 2 of the files" in ended.out) == (0, True)
+    monkeypatch.setattr(gate_unindexed, "MOST_JUDGED", 1)
+    assert check().code == 2
+
+
+def test_a_pass_that_was_set_aside_does_not_come_back_with_a_backup(backup: Path) -> None:
+    """Marks lie among the artifacts too."""
+    run = read_results(Path("results/passed")).verdict.runs[0].run
+    assert command("history", "invalidate", run, "--reason", "wrong build").code == 0
+    shutil.copy(backup, INDEX)
+    assert check().code == 2
+
+
+def test_a_bundle_that_cannot_be_read_may_be_a_failure(backup: Path) -> None:
+    """The gate stays closed, and names the file."""
+    put("failed", TOO_STRICT)
+    shutil.copy(backup, INDEX)
+    bundle = max(Path("chaos-history/artifacts/runs").rglob("*.tar.gz"))
+    bundle.write_bytes(bundle.read_bytes()[:100])
+    ended = check()
+    assert (ended.code, bundle.name in ended.out) == (2, True)
+
+
+def test_of_two_states_of_an_invocation_only_the_later_can_be_missing(backup: Path) -> None:
+    """Results may be imported while their run goes on."""
+    put("failed", TOO_STRICT, commit="c2")
+    shutil.copy(backup, INDEX)
+    log = shutil.copytree("results/failed", Path("results/early")) / "invocation.jsonl"
+    log.write_bytes(b"".join(log.read_bytes().splitlines(keepends=True)[:-1]))
+    assert command("history", "import", "results/early").code == 0
+    assert "the index lacks 1 of the files" in check().out
+    assert command("history", "import", "results/failed").code == 0
+    assert "the index lacks" not in check().out

@@ -42,11 +42,12 @@ class BucketStore:
     def where(self) -> str:
         return self._url
 
-    def names(self) -> frozenset[str]:
+    def names(self, below: str = "") -> frozenset[str]:
         import obstore  # noqa: PLC0415  # an extra, needed only here
 
         with self._told("listed"):
-            return frozenset(item["path"] for page in obstore.list(self._store) for item in page if is_name(item["path"]))
+            pages = obstore.list(self._store, below or None)
+            return frozenset(item["path"] for page in pages for item in page if is_name(item["path"]))
 
     def read(self, name: str) -> bytes:
         import obstore  # noqa: PLC0415  # an extra, needed only here

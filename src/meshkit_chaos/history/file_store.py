@@ -41,6 +41,10 @@ class FileStore(Protocol):
 class Store(FileStore, Protocol):
     """A shelf from which files can be taken away."""
 
+    def names(self, below: str = "") -> frozenset[str]:
+        """``below``: only those in this folder of it."""
+        ...
+
     def remove(self, name: str) -> None: ...
 
 
@@ -65,20 +69,21 @@ class FolderStore:
     def where(self) -> str:
         return str(self._folder)
 
-    def names(self) -> frozenset[str]:
-        return frozenset(self._names())
+    def names(self, below: str = "") -> frozenset[str]:
+        return frozenset(filter(is_name, self._files(f"{below}/" if below else "")))
 
-    def _names(self) -> Iterator[str]:
-        for folder, _, files in os.walk(self._folder, onerror=self._unreadable):
-            for file in files:
-                path = Path(folder) / file
-                name = path.relative_to(self._folder).as_posix()
-                if is_name(name) and stat.S_ISREG(path.lstat().st_mode):
-                    yield name
-
-    def _unreadable(self, error: OSError) -> None:
-        if not isinstance(error, FileNotFoundError):
-            raise self._problem("read", error)
+    def _files(self, prefix: str) -> Iterator[str]:
+        try:
+            with os.scandir(self._folder / prefix) as entries:
+                for entry in entries:
+                    if entry.is_file(follow_symlinks=False):
+                        yield prefix + entry.name
+                    elif entry.is_dir(follow_symlinks=False):
+                        yield from self._files(f"{prefix}{entry.name}/")
+        except FileNotFoundError:
+            return
+        except OSError as error:
+            raise self._problem("read", error, prefix) from error
 
     def read(self, name: str) -> bytes:
         try:

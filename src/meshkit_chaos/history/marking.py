@@ -36,6 +36,12 @@ def is_mark(name: str) -> bool:
     return _NAME.fullmatch(name) is not None
 
 
+def mark_named(name: str) -> str | None:
+    """The ULID in the name of a mark's file; None where it is no such name."""
+    found = _NAME.fullmatch(name)
+    return found[1] if found else None
+
+
 def mark_file(mark: Mark) -> tuple[str, bytes]:
     """Its name and its bytes."""
     data = encode(mark)

@@ -116,7 +116,8 @@ class NoStore:
 
     where: Final = "(no artifacts)"
 
-    def names(self) -> frozenset[str]:
+    def names(self, below: str = "") -> frozenset[str]:
+        del below
         raise self._missing()
 
     def read(self, name: str) -> bytes:

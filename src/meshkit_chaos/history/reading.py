@@ -135,6 +135,10 @@ class IndexReader(HistoryReader):
             found = (sql.rows(connection, "SELECT * FROM outbox WHERE key IN :keys", keys=some) for some in batches(list(keys)))
             return tuple(delivery_of(row) for rows in found for row in rows)
 
+    def mark_ids(self) -> frozenset[str]:
+        with self._database.reading() as connection:
+            return frozenset(sql.column(connection, "SELECT mark FROM marks"))
+
     def marks(self, run: str) -> tuple[dict[str, Any], ...]:
         """Every mark that people put on a run, oldest first."""
         with self._database.reading() as connection:

@@ -1,0 +1,72 @@
+"""The gate reads the index. Where that is behind the evidence, it may lack the very result that blocks."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from msgspec import Struct, structs
+
+from meshkit_chaos.errors import ChaosError
+from meshkit_chaos.gate.decision import UNPROVEN, Decision
+from meshkit_chaos.gate.subject import Subject
+from meshkit_chaos.history.file_store import Store
+from meshkit_chaos.history.reading import IndexReader
+from meshkit_chaos.history.unindexed import unindexed_bundles, unindexed_marks
+
+MOST_JUDGED: Final = 500
+"""More bundles than writers have under way at one moment."""
+_REBUILD: Final = "`meshkit-chaos history rebuild` brings it up to date"
+
+
+class Unindexed(Struct, frozen=True, kw_only=True):
+    """Names of files. ``unlisted``: why nobody knows."""
+
+    bundles: list[str] = []
+    marks: list[str] = []
+    unlisted: str = ""
+
+
+def unindexed(index: IndexReader, store: Store) -> Unindexed:
+    """Ask before deciding: what enters the index in between is then in the decision, or here."""
+    try:
+        return Unindexed(bundles=unindexed_bundles(index, store), marks=unindexed_marks(index, store))
+    except ChaosError as error:
+        return Unindexed(unlisted=error.message)
+
+
+def minding(missing: Unindexed, decision: Decision, subject: Subject, store: Store) -> Decision:
+    """Closed where what is missing may speak against the subject. The rest is a note: others write all the time."""
+    if missing.unlisted:
+        return _noted(decision, f"whether the index is up to date is not known: {missing.unlisted}")
+    if decision.open and (against := _against(missing, subject, store)):
+        return structs.replace(decision, open=False, exit_code=UNPROVEN, sentence=f"the index lacks {against}; {_REBUILD}")
+    if count := len(missing.bundles) + len(missing.marks):
+        return _noted(
+            decision, f"the index lacks {count} of the files in {store.where}; unless they are on their way in, {_REBUILD}"
+        )
+    return decision
+
+
+def _noted(decision: Decision, note: str) -> Decision:
+    return structs.replace(decision, notes=(*decision.notes, note))
+
+
+def _against(missing: Unindexed, subject: Subject, store: Store) -> str:
+    if missing.marks:
+        return f"what somebody said of a run ({missing.marks[0]})"
+    if len(missing.bundles) > MOST_JUDGED:
+        return f"{len(missing.bundles)} invocations that lie in {store.where}"
+    return next(filter(None, (_no_pass_in(name, subject, store) for name in missing.bundles)), "")
+
+
+def _no_pass_in(name: str, subject: Subject, store: Store) -> str:
+    from meshkit_chaos.history.index import read_bundle  # noqa: PLC0415  # the judge, which is seldom needed
+
+    try:
+        results = read_bundle(name, store.read(name)).scenarios
+    except ChaosError as error:
+        return f"evidence that cannot be read, and must be put back or removed first ({error.message})"
+    for result in results:
+        if result.verdict != "pass" and (subject.tested_by(result, "commit") or subject.tested_by(result, "digest")):
+            return f"a result of this build ({result.scenario}: {result.verdict}, invocation {result.invocation})"
+    return ""
