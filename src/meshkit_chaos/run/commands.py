@@ -66,6 +66,12 @@ class AwaitCondition(Struct, frozen=True):
     node: str
 
 
+class AwaitSettled(Struct, frozen=True):
+    """Fire the timer ``settled`` early, once every indicator was seen to have settled in a round from ``after`` on."""
+
+    after: int
+
+
 class StopActing(Struct, frozen=True):
     """Cancel everything in flight but reverts, and say ``ActingStopped`` when it has ended."""
 
@@ -104,6 +110,7 @@ Command = (
     | Inject
     | Adjust
     | AwaitCondition
+    | AwaitSettled
     | StopActing
     | Revert
     | Verify

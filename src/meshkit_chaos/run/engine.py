@@ -168,6 +168,8 @@ class Engine:
                 self._act(self._actor.adjust(command.node))
             case do.AwaitCondition():
                 self._act(self._await_condition(command.node))
+            case do.AwaitSettled():
+                self._act(self._steadying.settled(command))
             case do.StopActing():
                 self._undo(self._stopped(self._cancel_acts()))
             case do.Revert():

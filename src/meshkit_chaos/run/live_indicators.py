@@ -50,6 +50,7 @@ class Sight:
         self._tripped, self._told, self._trouble = tripped, changed, trouble
         self._guards = [Watch(indicator=guard.indicator, bad_for=guard.bad_for) for guard in scenario.guard_rails]
         self._guarding = False
+        self._settle = max((objective.settle.ns for objective in scenario.objectives), default=0)
         probes = probes_of(scenario.indicators)
         self._indicators = {indicator.name: indicator for indicator in scenario.indicators}
         self._followers = {indicator.name: Follower(indicator, probes) for indicator in scenario.indicators}
@@ -154,6 +155,15 @@ class Sight:
         later = takewhile(lambda point: point.end >= after, reversed(points))
         found = [point for point in later if point.state == state and point.start >= after and (by is None or point.tick <= by)]
         return found[-1] if found else None
+
+    async def settled(self, *, after: int) -> None:
+        """Wait until every indicator has been good for as long as any objective asks, up to a round from ``after`` on."""
+        while not all(self._has_settled(points, after) for points in self.points.values()):
+            await self._changed.wait()
+
+    def _has_settled(self, points: Sequence[IndicatorPoint], after: int) -> bool:
+        good = list(takewhile(lambda point: point.state == "good", reversed(points)))
+        return bool(good) and good[0].start >= after and good[0].end - good[-1].end >= self._settle
 
     async def unsteady(self, indicators: Sequence[str], *, since: int, within: Duration) -> bool:
         """Wait for a round since an instant in which one of them was not good; whether there was one in time."""

@@ -21,7 +21,7 @@ from meshkit_chaos.faults import CATALOGUE, SWITCH, Fault
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.plan import AdjustNode, HoldNode, InjectNode, LeftOutNode, Node, Plan, RevertNode, UntilNode
 from meshkit_chaos.run import commands as do
-from meshkit_chaos.run.watching import converged_by, settled_by
+from meshkit_chaos.run.watching import converged_by, good_enough_from, settled_by
 from meshkit_chaos.slo import PhaseName
 
 Stage = Literal[
@@ -110,7 +110,7 @@ def step(state: State, given: do.Input, now: int) -> Steps:  # noqa: C901, PLR09
             return _abort(state, "the network of the members is gone: its switch ended")
         case ev.MemberDied() if not state.deploys and state.outstanding:
             # Others use this mesh too. Whoever fell or was replaced there, a fault on top of it is more than was asked for.
-            return _abort(state, f"{given.member} changed although no fault held it: {given.detail}")
+            return _abort(state, f"{given.member} changed: {given.detail}")
         case do.RecordLost() | do.EngineFailed():
             return _abort(state, given.reason)
         case do.ActingStopped() if state.stage == "stopping":
@@ -294,7 +294,9 @@ def _steps_over(state: State, now: int) -> Steps:
 
 def _settle(state: State, now: int) -> Steps:
     state, entered = _enter(replace(state, stage="settling"), "settle")
-    return state, (*entered, do.SetTimer("settled", settled_by(state.plan, state.injected, state.reverted, now=now)))
+    timer = do.SetTimer("settled", settled_by(state.plan, state.injected, state.reverted, now=now))
+    early = good_enough_from(state.plan, state.injected, state.reverted, now=now)
+    return state, (*entered, timer) if early is None else (*entered, do.AwaitSettled(early), timer)
 
 
 def _abort(state: State, reason: str) -> Steps:

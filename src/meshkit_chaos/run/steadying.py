@@ -43,6 +43,11 @@ class Steadying:
     async def again(self, command: do.AwaitSteadyState) -> None:
         self.tell(do.SteadyAgain(await self.good(Duration(command.within))))
 
+    async def settled(self, command: do.AwaitSettled) -> None:
+        await asyncio.sleep((command.after - self.clock.monotonic_ns()) / 1e9)
+        await self.sight().settled(after=command.after)
+        self.tell(do.TimerFired("settled"))
+
     async def check(self, command: do.CheckSteadyState) -> None:
         """A stretch that is known not to be steady is not watched to its end."""
         cut_short = bool(command.until) and await self._flickered(command)

@@ -16,6 +16,10 @@ _OF_SETTLING: Final = 2 * 10**9
 
 def converged_by(plan: Plan, injected: Mapping[str, int]) -> int:
     """When every ``converge`` objective will have been watched long enough, with two rounds to spare."""
+    return _converged(plan, injected) + _margin(plan)
+
+
+def _converged(plan: Plan, injected: Mapping[str, int]) -> int:
     objectives = plan.scenario.objectives
     in_order = sorted(injected, key=injected.__getitem__)
     instants = [
@@ -24,23 +28,34 @@ def converged_by(plan: Plan, injected: Mapping[str, int]) -> int:
         if objective.form == "converge"
         for node in counted_from(objective, objectives, in_order)[-1:]
     ]
-    return max(instants, default=0) + _margin(plan)
+    return max(instants, default=0)
 
 
 def settled_by(plan: Plan, injected: Mapping[str, int], reverted: Mapping[str, int], *, now: int) -> int:
     """When the settle phase, which begins now, may end. An objective on the phase itself needs some of it to judge."""
     own = _OF_SETTLING if any(objective.during == "settle" for objective in plan.scenario.objectives) else 0
-    return max(now + _margin(plan), converged_by(plan, injected), _recovered_by(plan, reverted), now + own)
+    return max(max(now, _converged(plan, injected), _recovered(plan, reverted)) + _margin(plan), now + own)
 
 
-def _recovered_by(plan: Plan, reverted: Mapping[str, int]) -> int:
+def good_enough_from(plan: Plan, injected: Mapping[str, int], reverted: Mapping[str, int], *, now: int) -> int | None:
+    """From when a good round of every indicator ends the settle phase early: the margin only waits for such a round.
+
+    None where more rounds could tell more: of a share or a count, or where others scrape.
+    """
+    if plan.sample_lag.ns or any(objective.form not in ("converge", "recover") for objective in plan.scenario.objectives):
+        return None
+    asked = max(_converged(plan, injected), _recovered(plan, reverted))
+    return max(asked, now + _margin(plan)) if asked > now else None
+
+
+def _recovered(plan: Plan, reverted: Mapping[str, int]) -> int:
     last = max(reverted.values(), default=0)
     instants = [
         max(_of_step(reverted, objective.after), default=last) + objective.observed_for.ns
         for objective in plan.scenario.objectives
         if objective.form == "recover"
     ]
-    return max(instants, default=0) + _margin(plan)
+    return max(instants, default=0)
 
 
 def _of_step(instants: Mapping[str, int], step_id: str | None) -> list[int]:

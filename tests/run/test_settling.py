@@ -1,0 +1,27 @@
+"""A run ends with the first round behind what its objectives ask for, unless further rounds could tell more."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+from virtual_runs import SECOND, document, plan_of, run_virtual, scenario_text
+
+from meshkit_chaos.journal import events as ev
+
+
+@pytest.mark.parametrize(
+    ("steps", "within", "verdict", "beyond"),
+    [
+        ("[{fault: kill, target: {role: leader}, hold: 3s}]", 5.0, "pass", (0, 0.25)),
+        ("[{fault: pause, target: {role: leader}, hold: 2s}]", 1.0, "fail", (0.5, 0.7)),
+    ],
+)
+def test_only_a_settled_mesh_is_spared_the_margin(tmp_path: Path, steps, within, verdict, beyond) -> None:
+    """Rounds are 0.2 s apart, and an election takes 1.5 s."""
+    objectives = f"[{{converge: one-leader, within: {within}s, settle: 2s}}]"
+    run = run_virtual(tmp_path, document(scenario_text(steps=steps, objectives=objectives)))
+    due = run.record.first(ev.FaultIntended)[0].t + (within + 2) * SECOND
+    (ended,) = [entry.t for entry, event in run.record.of(ev.PhaseEntered) if event.phase == "verify"]
+    assert run.verdict.verdict == verdict
+    assert beyond[0] <= (ended - due) / SECOND <= beyond[1]
