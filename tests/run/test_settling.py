@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from virtual_runs import SECOND, document, plan_of, run_virtual, scenario_text
+from virtual_runs import SECOND, document, run_virtual, scenario_text
 
 from meshkit_chaos.journal import events as ev
 

@@ -13,7 +13,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
 from meshkit_chaos.journal.blocks import Block
-from meshkit_chaos.journal.rows import MOST_HEADERS, Header, Headers, Row, Timed
+from meshkit_chaos.journal.rows import MOST_HEADERS, Header, Headers, Row, Table, Timed
 from meshkit_chaos.journal.samples import Round, Samples
 from meshkit_chaos.promql.series import STALE, Labels, Series, label
 
@@ -79,6 +79,13 @@ class _Columns:
                 one.append(time, value, columns=self)
         self._newest = time
 
+    def extend(self, table: Table) -> None:
+        """The same for many rows. If the first may follow, all may."""
+        self.append(next(iter(table)))
+        self._times.extend(table.times[1:])
+        self._values.extend(table.values[len(self.series) :])
+        self._newest = table.times[-1]
+
     def settle(self) -> None:
         """Put the rows into the series."""
         if self._times:
@@ -120,7 +127,7 @@ class Recorder:
     def add_timed(self, round_: Round, samples: Mapping[str, Timed]) -> None:
         """Record one round whose samples have instants of their own, all after those of the round before.
 
-        A member that is not named was not scraped anew: it has what it had.
+        A member that is not named has what it had. A table brings the samples of the next rounds, too.
         """
         past = self._rounds.setdefault(round_.source, [])
         if past and round_.tick <= past[-1].tick:
@@ -130,15 +137,18 @@ class Recorder:
             given = samples[member]
             before, now = present.get(member, ()), given.present
             if now is None:
-                now = tuple(row.header for row in given.rows)
+                now = tuple(given.headers)
             changed = now != before
-            for row in given.rows:
-                columns = self._unsettled.get(row.header) or self._opened(row.header)
-                columns.append(row)
-                changed = changed or row.header not in now
+            if isinstance(given.rows, Table):
+                self._opened(given.rows.header).extend(given.rows)
+            else:
+                for row in given.rows:
+                    columns = self._unsettled.get(row.header) or self._opened(row.header)
+                    columns.append(row)
+                    changed = changed or row.header not in now
             if changed:
                 present[member] = now
-                self._mark_gone([*before, *(row.header for row in given.rows)], now, given.at)
+                self._mark_gone([*before, *given.headers], now, given.at)
         past.append(round_)
         self._unflushed.append(round_)
 

@@ -52,6 +52,18 @@ def rows_of(header: Header, times: Sequence[int], columns: Collection[Sequence[f
     return [Row(time, header, table[first : first + width]) for time, first in zip(times, count(0, width))]
 
 
+class Table(Struct, frozen=True, gc=False):
+    """Rows of one header without an object for each: their increasing instants, and their values row after row."""
+
+    header: Header
+    times: array[int]
+    values: array[float]
+
+    def __iter__(self) -> Iterator[Row]:
+        width = len(self.header.labels)
+        return (Row(time, self.header, self.values[first : first + width]) for time, first in zip(self.times, count(0, width)))
+
+
 class Timed(Struct, frozen=True, gc=False):
     """What a member gave in one round: rows in the order of their instants, no two of one series at the same one.
 
@@ -59,7 +71,7 @@ class Timed(Struct, frozen=True, gc=False):
     None where it is what has one.
     """
 
-    rows: Sequence[Row]
+    rows: Sequence[Row] | Table
     at: int
     present: tuple[Header, ...] | None = None
 
@@ -72,6 +84,11 @@ class Timed(Struct, frozen=True, gc=False):
             header = Header(tuple(labels for labels, _, _ in together))
             rows.append(Row(time, header, tuple(value for _, _, value in together)))
         return cls(rows, at)
+
+    @property
+    def headers(self) -> list[Header]:
+        """Those of its rows."""
+        return [self.rows.header] if isinstance(self.rows, Table) else [row.header for row in self.rows]
 
     @property
     def samples(self) -> Iterator[tuple[Labels, int, float]]:

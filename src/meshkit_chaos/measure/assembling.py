@@ -22,6 +22,7 @@ from msgspec import Struct
 from meshkit_chaos.journal.rows import Header, Headers, Row, Timed, rows_of
 from meshkit_chaos.journal.samples import Round
 from meshkit_chaos.measure.belonging import Belonging, OwnSeries
+from meshkit_chaos.measure.regular import FEWEST, RegularScrapes, regular, spans
 from meshkit_chaos.measure.row_buffer import RowBuffer
 from meshkit_chaos.measure.rules import RULE, Rules
 from meshkit_chaos.measure.scrape import SCRAPE
@@ -30,6 +31,8 @@ from meshkit_chaos.measure.targets import COMMON, NEVER, ScrapeColumns, ScrapeTa
 from meshkit_chaos.promql.series import Labels
 
 _PARTS: Final = 8
+_STRETCH: Final = 100 * _PARTS
+"""So many parts of intervals are looked at together."""
 _UNSEEN: Final = "the source has no sample of it in this interval"
 _WITHOUT_UP: Final = "it was not scraped in this interval (it has no up)"
 _DOWN: Final = "its scrape failed (up is not 1)"
@@ -40,6 +43,7 @@ _PATIENCE: Final = 2
 _ENDED: Final = attrgetter("ended")
 _ODD_SPACING: Final = 1.5
 _FEWEST_SPACINGS: Final = 4
+Rounds = Iterator[tuple[Round, dict[str, Timed]]]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -80,18 +84,18 @@ class _Exported:
     by_target: dict[ScrapeTarget, tuple[Header, ...]] = field(default_factory=dict)
     coming: list[Row] = field(default_factory=list)
     headers: tuple[Header, ...] = ()
-    _usual: ScrapeColumns | None = None
+    usual: ScrapeColumns | None = None
     """Of the last scrape, if that was a single row and nothing has come since: another like it changes nothing."""
 
     def take(self, row: Row, scrapes: ScrapeColumns) -> int:
         """Gives the oldest instant in the scrape that the row is a part of."""
-        if scrapes is self._usual:
+        if scrapes is self.usual:
             return row.time
         self.coming.append(row)
-        first, self._usual = self.coming[0], None
+        first, self.usual = self.coming[0], None
         if scrapes.targets:
             self.scraped(scrapes.targets)
-            self._usual = scrapes if first is row else None
+            self.usual = scrapes if first is row else None
         elif row.header not in self.headers:
             self.headers += (row.header,)
         return first.time
@@ -189,14 +193,53 @@ class Assembler:
             self.targets.learn(known.name, known.labels)
         return known
 
-    def due(self, seen: int, mapping: ClockMap, doubt: str = "") -> Iterator[tuple[Round, dict[str, Timed]]]:
+    def due(self, seen: int, mapping: ClockMap, doubt: str = "") -> Rounds:
         """Every scrape whose lag is over, if the source was seen until ``seen``. ``doubt``: why they tell nothing."""
         part = max(1, self._schedule.every // _PARTS)
         until = self._begin + (seen - self._schedule.lag - self._begin) // part * part
         if until <= self._border:
             return
-        events, self._border, self._began = self._events(until), until, True
+        self._began = True
         self._holds_until = dict.fromkeys(self._exported, NEVER)  # what was fetched meanwhile may have told of other targets
+        while self._border < until:
+            self._border = min(until, self._border + _STRETCH * part)
+            rows = {member: shelf.take_until(self._border) for member, shelf in self._shelves.items()}
+            if scrapes := self._regular(rows, part):
+                yield from self._at_once(scrapes, part, mapping, doubt)
+            else:
+                yield from self._one_by_one(self._events(rows), part, mapping, doubt)
+        yield from self._silence(until, self._carried, mapping, doubt)
+
+    def _regular(self, rows: Mapping[str, Sequence[Row]], part: int) -> dict[str, RegularScrapes]:
+        """By member, where all was well in the last round and goes on as it was; else empty."""
+        if rows[COMMON] or self._early or self._carried or self._late or self._failed or self._rules.there(self._newest):
+            return {}
+        found = {}
+        for member, exported in self._exported.items():
+            own, usual = rows[member], exported.usual
+            if len(own) < FEWEST or usual is None or usual is not self.targets.of(own[0].header, member):
+                return {}
+            alone = self.targets.is_only_one(member, usual)
+            if not alone or (scrapes := regular(own, usual, self.targets, part=part, until=self._border)) is None:
+                return {}
+            found[member] = scrapes
+        return found
+
+    def _at_once(self, scrapes: Mapping[str, RegularScrapes], part: int, mapping: ClockMap, doubt: str) -> Rounds:
+        """The first round brings the samples of all."""
+        offset, error = mapping.offset, mapping.error
+        self._newest = max(one.last.time for one in scrapes.values())
+        samples = {}
+        for member, one in scrapes.items():
+            one.tell(self.targets)
+            at = self._look_at(member, self._newest)
+            samples[member] = Timed(one.table(offset), at - offset, self._exported[member].headers)
+        for since, tick, end in spans(list(scrapes.values()), begin=self._begin, part=part):
+            start = since - offset - error
+            yield Round(source=SCRAPE, tick=tick - offset, start=start, end=end - offset + error, doubt=doubt), samples
+            samples = {}
+
+    def _one_by_one(self, events: Sequence[_Event], part: int, mapping: ClockMap, doubt: str) -> Rounds:
         for group in self._groups(events, part):
             tick = group[-1].row.time
             if self._is_known(group, tick):
@@ -205,7 +248,6 @@ class Assembler:
                 yield self._round(group, tick, mapping, doubt)
             else:
                 self._early += group
-        yield from self._silence(until, self._carried, mapping, doubt)
 
     def _is_known(self, group: Sequence[_Event], tick: int) -> bool:
         """Whether rounds may be made: every member was scraped once, or had the time for it."""
@@ -214,9 +256,7 @@ class Assembler:
             self._known = self.targets.complete_with(scraped) or tick >= self._begin + _PATIENCE * self._schedule.every
         return self._known
 
-    def _silence(
-        self, until: int, waiting: list[_Event], mapping: ClockMap, doubt: str
-    ) -> Iterator[tuple[Round, dict[str, Timed]]]:
+    def _silence(self, until: int, waiting: list[_Event], mapping: ClockMap, doubt: str) -> Rounds:
         """Rounds in which nobody was scraped. Each takes from what waits what was before it, such as samples of rules."""
         self._known = self._known or until > self._begin + _PATIENCE * self._schedule.every
         if self._known:
@@ -227,11 +267,11 @@ class Assembler:
             del waiting[: len(before)]
             yield self._round(before, tick, mapping, doubt)
 
-    def _events(self, until: int) -> list[_Event]:
+    def _events(self, rows_by_member: Mapping[str, Sequence[Row]]) -> list[_Event]:
         """What waits, in the order of its instants; what is said of several members comes behind what they say."""
         found: list[_Event] = []
-        for member, shelf in self._shelves.items():
-            for header, rows in groupby(shelf.take_until(until), attrgetter("header")):
+        for member, own in rows_by_member.items():
+            for header, rows in groupby(own, attrgetter("header")):
                 found += map(_Event, repeat(member), rows, repeat(self.targets.of(header, member)))
         return sorted(found, key=attrgetter("row.time"))  # stable, and the common shelf is the last
 

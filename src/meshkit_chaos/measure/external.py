@@ -283,7 +283,7 @@ class ExternalSource:
             doubt = f"the source warns that its answer may be incomplete: {doubt}"
         mapping = ClockMap(offset=self._used, error=self._error())
         for round_, samples in self._assembler.due(seen, mapping, doubt):
-            self._present.update(name for timed in samples.values() for row in timed.rows for name in row.header.names)
+            self._present.update(name for timed in samples.values() for header in timed.headers for name in header.names)
             self._emitted += 1
             self._on_round(round_, samples)
         if (spacing := self._assembler.slower_spacing()) is not None:

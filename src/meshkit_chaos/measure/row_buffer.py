@@ -58,7 +58,9 @@ class RowBuffer:
     def take_until(self, end: int) -> list[Row]:
         """Everything before ``end``, which is known from now on."""
         waiting = self._waiting
-        rows = [waiting.popleft() for _ in range(bisect_left(waiting, end, key=_TIME))]
+        rows = []
+        while waiting and waiting[0].time < end:
+            rows.append(waiting.popleft())
         self._taken.extend(rows[bisect_left(rows, end - self._kept, key=_TIME) :])
         while self._taken and self._taken[0].time < end - self._kept:
             self._taken.popleft()

@@ -63,7 +63,7 @@ class Targets:
     def __init__(self, members: Collection[str], *, every: int) -> None:
         self._every = every
         self._longest = 2.0 * every
-        self._patience = int(_LATE * every)
+        self.patience = int(_LATE * every)
         self._members = tuple(members)
         self._known: dict[str, dict[Labels, ScrapeTarget]] = {member: {} for member in (COMMON, *members)}
         self._sights: dict[tuple[str, Header], ScrapeColumns] = {}
@@ -110,16 +110,23 @@ class Targets:
         """Take in the scrapes that a row tells of. ``since``: the oldest instant that their samples bear."""
         time, took = row.time, 0
         for place in columns.tooks:
-            told = row.values[place] * 1e9
-            # What cannot be counts as a whole interval: a scrape's time-out is no longer than that.
-            lasted = round(told) if 0.0 <= told <= self._longest else self._every
+            lasted = self.lasted(row.values[place])
             took = max(took, lasted) if took else lasted
         for place, target in columns.ups:
             if target.at >= 0:
                 self.spacings.append(time - target.at)
             target.at, target.since, target.well = time, since, row.values[place] == 1.0
             # A sample bears the instant at which its scrape began; the value is of some moment until its end.
-            target.ended, target.until = time + took, time + self._patience
+            target.ended, target.until = time + took, time + self.patience
+
+    def lasted(self, seconds: float) -> int:
+        """A scrape's duration in ns. What cannot be counts as a whole interval: its time-out is no longer than that."""
+        told = seconds * 1e9
+        return round(told) if 0.0 <= told <= self._longest else self._every
+
+    def is_only_one(self, member: str, columns: ScrapeColumns) -> bool:
+        """Whether such rows tell of a single scrape, and the member has no other target."""
+        return len(columns.targets) == len(self._known[member]) == 1 and len(columns.tooks) <= 1
 
     def _counting(self, member: str) -> Sequence[ScrapeTarget]:
         if member not in self._counted:

@@ -51,7 +51,8 @@ def _changes(series: SeriesLike, settings: EvaluationSettings) -> Iterator[int]:
     life = settings.lookback_ns + settings.closed
     bits = array("q", array("d", series.values).tobytes())  # as numbers, 0 equals -0, and NaN nothing
     yield from (times[0], times[-1] + life)
-    yield from compress(later, map(ne, bits, bits[1:]))
+    if bits[:-1] != bits[1:]:
+        yield from compress(later, map(ne, bits, bits[1:]))
     for place, gap in enumerate(map(sub, later, times)):
         if gap > life:
             yield from (times[place] + life, later[place])

@@ -1,0 +1,76 @@
+"""A stretch in which every member was scraped in time, well, and for the same series. Pure.
+
+Nearly all of a long answer is such. Nothing needs deciding scrape by scrape there, so the same rounds are made from
+columns, in less than half the time.
+"""
+
+from __future__ import annotations
+
+from array import array
+from bisect import bisect_left
+from collections.abc import Iterator, Sequence
+from itertools import accumulate, chain
+from operator import add, sub
+from typing import Final
+
+from msgspec import Struct
+
+from meshkit_chaos.journal.rows import Row, Table
+from meshkit_chaos.measure.targets import ScrapeColumns, Targets
+
+FEWEST: Final = 8
+"""For fewer scrapes of a member it does not pay."""
+
+
+class RegularScrapes(Struct, frozen=True, kw_only=True):
+    """Of one member, in the source's time: when each began, when it was over, and when the one before had begun."""
+
+    last: Row
+    columns: ScrapeColumns
+    times: list[int]
+    ends: list[int]
+    befores: list[int]
+    values: array[float]
+
+    def table(self, offset: int) -> Table:
+        return Table(self.last.header, array("q", [time - offset for time in self.times]), self.values)
+
+    def tell(self, targets: Targets) -> None:
+        """Leave the member's target as the last of them does."""
+        self.columns.targets[0].at = self.befores[-1]
+        targets.scraped(self.last, self.columns, since=self.last.time)
+
+
+def regular(rows: Sequence[Row], columns: ScrapeColumns, targets: Targets, *, part: int, until: int) -> RegularScrapes | None:
+    """None where one of them needs a look of its own. ``columns``: of the first row, which tells of one target."""
+    ((up, target),) = columns.ups
+    times = [row.time for row in rows]
+    befores = [target.at, *times[:-1]]
+    gaps = set(map(sub, times, befores))
+    if min(gaps) < part or max(*gaps, until - times[-1]) > targets.patience - part or len({row.header for row in rows}) > 1:
+        return None
+    values, width = array("d"), len(rows[0].values)
+    for row in rows:
+        values.extend(row.values)
+    if values[up::width] != array("d", [1]) * len(rows):
+        return None
+    ends = list(map(add, times, map(targets.lasted, values[columns.tooks[0] :: width]))) if columns.tooks else times
+    return RegularScrapes(last=rows[-1], columns=columns, times=times, ends=ends, befores=befores, values=values)
+
+
+def spans(members: Sequence[RegularScrapes], *, begin: int, part: int) -> Iterator[tuple[int, int, int]]:
+    """Of each round: the oldest scrape in use, the newest, and when the last of its own was over."""
+    times = list(chain.from_iterable(one.times for one in members))
+    ends = list(chain.from_iterable(one.ends for one in members))
+    befores = list(chain.from_iterable(one.befores for one in members))
+    order = sorted(range(len(times)), key=times.__getitem__)
+    times, ends, befores = ([column[place] for place in order] for column in (times, ends, befores))
+    cuts = [0]
+    while cuts[-1] < len(times):
+        first = times[cuts[-1]]
+        cuts.append(bisect_left(times, first + part - (first - begin) % part, cuts[-1]))
+    groups = list(map(slice, cuts, cuts[1:]))
+    # In use is what a later round replaces, and what none does.
+    replaced = [min(befores[group]) for group in reversed(groups[1:])]
+    oldest = list(accumulate(replaced, min, initial=min(one.last.time for one in members)))
+    return zip(reversed(oldest), [times[cut - 1] for cut in cuts[1:]], [max(ends[group]) for group in groups], strict=True)

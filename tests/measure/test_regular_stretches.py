@@ -1,0 +1,73 @@
+"""Rounds that are made from columns are those that are made scrape by scrape."""
+
+from __future__ import annotations
+
+import random
+from collections import defaultdict
+
+import pytest
+
+from meshkit_chaos.journal.recorder import Recorder
+from meshkit_chaos.journal.rows import Table
+from meshkit_chaos.measure import assembling
+from meshkit_chaos.measure.assembling import Assembler, ClockMap, Schedule
+from meshkit_chaos.measure.source import RawSeries
+from meshkit_chaos.promql.series import labels_of
+from thoroughness import examples
+
+MS = 10**6
+S = 10**9
+BEGIN = 1000 * S
+SECONDS = 150
+MISHAPS = ("down", "late", "gap", "twice", "more", "fewer", "rule", "other job", "stamped", "took")
+
+
+def scraped(chance: random.Random, members: list[str]) -> dict:
+    """Label set → instant → value, of scrapes that are a little unpunctual and now and then meet a mishap."""
+    series = defaultdict(dict)
+    for member in members:
+        at, timed = BEGIN - chance.randrange(20) * 50 * MS, chance.random() < 0.8
+        while at < BEGIN + SECONDS * S:
+            mishap = chance.choice(MISHAPS) if chance.random() < 0.01 else ""
+            own = {"instance": member, "job": "mesh"}
+            series[labels_of("up", own)][at] = float(mishap != "down")
+            if timed:
+                series[labels_of("scrape_duration_seconds", own)][at] = 9.0 if mishap == "took" else chance.random() / 2
+            if mishap != "fewer":
+                series[labels_of("load", own)][at - 30 * MS * (mishap == "stamped")] = chance.random()
+            if mishap in ("more", "rule"):
+                series[labels_of("errors" if mishap == "more" else "job:load", own)][at] = 1.0
+            if mishap == "other job":
+                series[labels_of("up", own | {"job": "host"})][at + 5 * MS] = 0.0
+            unusual = {"late": chance.randint(1300, 1600), "gap": 4000, "twice": chance.randint(40, 140)}
+            at += unusual.get(mishap, chance.choice((950, 1000, 1000, 1050))) * MS
+    return series
+
+
+def recorded(seed: int) -> tuple[tuple, int]:
+    """All rounds and samples, polled at uneven times; and how many tables brought them."""
+    chance = random.Random(seed)
+    members = ["a", "b", "c", "d"][: chance.randint(1, 4)]
+    series = scraped(chance, members)
+    assembler = Assembler(Schedule(every=S, lag=0, member_label="instance", members={one: one for one in members}), begin=BEGIN)
+    recorder, tables, seen = Recorder(), 0, BEGIN
+    while seen < BEGIN + SECONDS * S:
+        since, seen = assembler.wanted_from, seen + chance.randint(500, 40_000) * MS
+        fetched = {labels: {at: value for at, value in one.items() if since < at <= seen} for labels, one in series.items()}
+        assembler.take(RawSeries(labels, tuple(one), tuple(one.values())) for labels, one in fetched.items())
+        for round_, samples in assembler.due(seen, ClockMap(offset=7 * S, error=MS), chance.choice(("", "partial"))):
+            recorder.add_timed(round_, samples)
+            tables += sum(isinstance(one.rows, Table) for one in samples.values())
+    return (recorder.rounds_of("scrape"), {one.labels: (one.times, one.values.tobytes()) for one in recorder.named("")}), tables
+
+
+def test_both_ways_give_the_same_record(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Bit for bit, whatever happens before, between and behind regular stretches."""
+    seeds = range(examples(300))
+    monkeypatch.setattr(assembling, "_STRETCH", 100)
+    at_once = [recorded(seed) for seed in seeds]
+    monkeypatch.setattr(assembling, "_STRETCH", 10**9)
+    monkeypatch.setattr(assembling, "FEWEST", 10**9)
+    for seed, (record, _) in zip(seeds, at_once, strict=True):
+        assert recorded(seed) == (record, 0), seed
+    assert sum(tables for _, tables in at_once) > 3 * len(seeds)
