@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from typing import Final, TypeVar
 
 THOROUGH: Final = "MESHKIT_CHAOS_THOROUGH"
-_ONE_IN: Final = 5
+_ONE_IN: Final = 10
 _LEAST: Final = 3
 
 

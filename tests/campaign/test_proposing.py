@@ -12,6 +12,7 @@ from meshkit_chaos.scenario.environment import EnvironmentDescription
 from meshkit_chaos.scenario.load import load_environment, load_scenarios
 from meshkit_chaos.scenario.load_tests import load_tests
 from meshkit_chaos.scenario.model import Scenario
+from thoroughness import some
 
 DEMO = Path(__file__).parents[2] / "src" / "meshkit_chaos" / "demo"
 
@@ -44,7 +45,7 @@ scenarios:
     return loaded.value.scenarios[0]
 
 
-@pytest.mark.parametrize("name", ["leader-killed", "leader-paused", "majority-killed"])
+@pytest.mark.parametrize("name", some(["leader-killed", "leader-paused", "majority-killed"]))
 def test_proposed_tests_come_out(tmp_path: Path, name: str) -> None:
     """Whatever is proposed for the demo's scenarios comes out, and makes every objective fail that can fail."""
     scenario = demo(name)

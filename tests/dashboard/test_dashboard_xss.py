@@ -33,6 +33,7 @@ from meshkit_chaos.journal.binaries import BinaryClass, BinaryFacts
 from meshkit_chaos.judge.verdict import EnvironmentName, OutcomeName, VerdictName
 from meshkit_chaos.report.escape import one_line
 from meshkit_chaos.slo.codec import encode
+from thoroughness import some
 
 CORPUS: list[str] = json.loads(Path(__file__).with_name("attacks.json").read_text(encoding="utf-8"))
 OVERRIDES = """version: 1
@@ -192,7 +193,7 @@ def elements() -> frozenset[tuple[str, str]]:
     return frozenset().union(*(Shape(text).elements for _, text in world(None)))
 
 
-@pytest.mark.parametrize("turn", range(0, len(CORPUS), 5))
+@pytest.mark.parametrize("turn", some(range(0, len(CORPUS), 5)))
 def test_no_text_of_a_history_becomes_markup(turn: int) -> None:
     """Pages have the elements, attributes and scripts that they have for harmless texts, and no link leads elsewhere."""
     told = one_line(" ".join(harmless(text, path) for path, text in world(turned(turn))))

@@ -19,7 +19,7 @@ MS = 10**6
 S = 10**9
 BEGIN = 1000 * S
 SECONDS = 150
-MISHAPS = ("down", "late", "gap", "twice", "more", "fewer", "rule", "other job", "stamped", "took")
+MISHAPS = ("down", "late", "gap", "twice", "more", "fewer", "rule", "other port", "stamped", "took")
 
 
 def scraped(chance: random.Random, members: list[str]) -> dict:
@@ -35,10 +35,12 @@ def scraped(chance: random.Random, members: list[str]) -> dict:
                 series[labels_of("scrape_duration_seconds", own)][at] = 9.0 if mishap == "took" else chance.random() / 2
             if mishap != "fewer":
                 series[labels_of("load", own)][at - 30 * MS * (mishap == "stamped")] = chance.random()
-            if mishap in ("more", "rule"):
-                series[labels_of("errors" if mishap == "more" else "job:load", own)][at] = 1.0
-            if mishap == "other job":
-                series[labels_of("up", own | {"job": "host"})][at + 5 * MS] = 0.0
+            if mishap == "more":
+                series[labels_of("errors", own)][at + chance.choice((0, 20 * MS))] = 1.0
+            if mishap == "rule":
+                series[labels_of("job:load", own | {"since": str(at)})].update({at: 1.0, at + 3 * S: 2.0})
+            if mishap == "other port":
+                series[labels_of("up", own | {"port": "2"})][at - 5 * MS] = 1.0
             unusual = {"late": chance.randint(1300, 1600), "gap": 4000, "twice": chance.randint(40, 140)}
             at += unusual.get(mishap, chance.choice((950, 1000, 1000, 1050))) * MS
     return series

@@ -35,7 +35,7 @@ kind: process
 network: isolated
 members: {{count: 3, name: "node-${{index}}"}}
 ports: [http]
-command: ["{sys.executable}", -m, http.server, --bind, "${{member.host}}", "${{member.port.http}}"]
+command: ["{sys.executable}", -ISm, http.server, --bind, "${{member.host}}", "${{member.port.http}}"]
 ready: {{tcp: {{address: "${{member.host}}:${{member.port.http}}"}}, within: 20s}}
 clients:
   - {{name: load, command: [sleep, "300"]}}

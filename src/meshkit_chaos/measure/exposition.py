@@ -10,8 +10,9 @@ so is a page without its last line feed, unless the caller knows that it came wh
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Final
+
+from msgspec import Struct
 
 from meshkit_chaos.journal.recorder import Sample
 from meshkit_chaos.measure.page_lines import OPENMETRICS, TEXT, Dialect, Garbage, PageSample, read_line
@@ -67,8 +68,7 @@ def _same_instrument(name: str, other: str) -> bool:
     return f"{long}_".startswith(f"{stem}_") and len(unit) <= 1 and not _PARTS & unit
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Parsed:
+class Parsed(Struct, frozen=True, kw_only=True):
     """``samples`` are complete only where there are no ``problems``.
 
     ``oldest``: the earliest instant that the target gave one of them, in ms since 1970; None where it gave none.
