@@ -2,11 +2,17 @@
 
 from __future__ import annotations
 
+import contextlib
+import os
+import signal
 from pathlib import Path
 
 import pytest
 from command_lines import command
 from file_mesh import MEMBERS, FileMesh
+
+from meshkit_chaos.journal.events import WatchdogStarted
+from meshkit_chaos.journal.reading import read_record
 
 DOCUMENTS = ("verdict.json", "summary.md", "report.html", "junit.xml")
 
@@ -32,6 +38,9 @@ def test_all_documents_tell_one_truth(
         (mesh.folder / f"ready-{member}").touch()
     out = tmp_path / "out"
     ended = command("run", "--file", mesh.folder / "scenarios.yaml", "--out", out, "--allow-commands")
+    (journal,) = out.glob("runs/*/*/journal.jsonl")
+    with contextlib.suppress(ProcessLookupError):  # it would go on trying to mend the mesh
+        os.kill(read_record(journal.parent).first(WatchdogStarted)[1].pid, signal.SIGKILL)
     assert ended.code == 3, ended
     texts = {name: (out / name).read_text(encoding="utf-8") for name in DOCUMENTS} | {"console": ended.out}
     assert [name for name, text in texts.items() if told not in " ".join(text.split())] == []

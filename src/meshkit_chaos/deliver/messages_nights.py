@@ -133,6 +133,11 @@ def _where(results: Sequence[PastScenario]) -> str:
     return f" in {listed(clusters)}" if clusters else ""
 
 
+def _such_as(results: Sequence[PastScenario]) -> str:
+    """Only the last few results of that night were read: there may have been more."""
+    return f", at least{where}" if (where := _where(results)) else ""
+
+
 def _stood(before: Before, scenario: str) -> VerdictName | None:
     """How a scenario stood the night before; None where that is not known."""
     return joined(one.verdict for one in before[scenario]) if scenario in before else None
@@ -141,7 +146,8 @@ def _stood(before: Before, scenario: str) -> VerdictName | None:
 def _point(alike: Sequence[PastScenario], night: NightResults, before: Before) -> Point:
     one = alike[0]
     known = _stood(before, one.scenario)
-    new = "" if known is None else f" (the night before: {WORD[known].lower()})"
+    then = [other for other in before.get(one.scenario, ()) if other.verdict == known != "pass"]
+    new = "" if known is None else f" (the night before: {WORD[known].lower()}{_such_as(then)})"
     later = passed_since(one, [other for other in night.counting if other.scenario == one.scenario])
     new += f"; the same build passed on {minute(later.at)}" if later else ""
     causes = causes_of(one)
