@@ -2,6 +2,9 @@
 
 Counters are followed series by series, so that a member which a fault took away does not read as a drop. What a reset may have
 lost makes a span doubtful: its rise is then a lower bound. Refuses nothing; what cannot be known has no increase but a reason.
+
+Where a server scrapes, a round has news of some members only. The last rise of each other one stands until its next sample: no
+news is not an increase of 0.
 """
 
 from __future__ import annotations
@@ -14,13 +17,14 @@ from meshkit_chaos.indicators.rounds import Attendance, held_during, restarted_d
 from meshkit_chaos.journal.record import FaultWindow
 from meshkit_chaos.journal.samples import Round
 from meshkit_chaos.promql import EvaluationError, Evaluator, NoData, Sample, Storage, Vector, single
+from meshkit_chaos.promql.selection import Selection, latest
 from meshkit_chaos.promql.series import Labels, label
 
 
 class CounterSpan(Struct, frozen=True, kw_only=True):
     """The time between two rounds. ``increase`` is None where it is not known, and ``reason`` says why.
 
-    ``doubt``: why more than ``increase`` may have happened.
+    ``doubt``: why more than ``increase`` may have happened. ``rose``: between which instants the increase was.
     """
 
     tick: int
@@ -29,6 +33,25 @@ class CounterSpan(Struct, frozen=True, kw_only=True):
     increase: float | None
     reason: str = ""
     doubt: str = ""
+    rose: tuple[int, int] | None = None
+
+
+class _Step(Struct, frozen=True):
+    """What one series did between its last two samples."""
+
+    rise: float
+    doubt: str
+    start: int
+    end: int
+
+
+class _Seen(Struct, frozen=True):
+    """A series when it was last there. ``sampled``: its sample's own instant; ``since``: the oldest that it can be of."""
+
+    value: float
+    sampled: int
+    since: int
+    step: _Step | None
 
 
 class _Look(Struct, frozen=True):
@@ -50,17 +73,40 @@ class Counters:
     def __init__(self, evaluator: Evaluator, attendance: Attendance | None) -> None:
         self._evaluator, self._attendance = evaluator, attendance
         self._earlier: _Look | None = None
-        self._last: dict[Labels, tuple[float, int]] = {}  # each series' last value, and the start of the round that gave it
+        self._since = 0
+        self._last: dict[Labels, _Seen] = {}
+        self._selections = {Selection(one): one.offset_ns for one in evaluator.query.selectors}
 
-    def at(self, storage: Storage, a_round: Round, facts: Facts) -> CounterSpan | None:
-        """The span that ends with a round; None for the first one."""
+    def at(self, storage: Storage, a_round: Round, facts: Facts, *, since: int) -> CounterSpan | None:
+        """The span that ends with a round; None for the first one. ``since``: the oldest instant that its values can be of."""
         later = _look(storage, self._evaluator, a_round, facts.windows)
         if self._attendance is not None:
             later = replace(later, lack=self._attendance.lack(storage, a_round, facts))
-        span = None if self._earlier is None else _span(self._earlier, later, self._last, facts.windows)
-        self._last.update({labels: (value, a_round.start) for labels, value in later.values.items()})
-        self._earlier = later
-        return span
+        instants = self._instants(storage, a_round.tick)
+        for labels, value in later.values.items():
+            last, sampled = self._last.get(labels), instants.get(labels, a_round.tick)
+            step = last.step if last is not None and last.sampled == sampled else self._step(labels, later, facts)
+            self._last[labels] = _Seen(value, sampled, since, step)
+        earlier, self._earlier, self._since = self._earlier, later, since
+        steps = [step for labels in later.values if (step := self._last[labels].step) is not None]
+        return None if earlier is None else _span(earlier, later, steps)
+
+    def _instants(self, storage: Storage, tick: int) -> dict[Labels, int]:
+        """Of the newest sample of each series."""
+        return {
+            labels: newest[0]
+            for selection, offset in self._selections.items()
+            for labels, series in selection.of(storage)
+            if (newest := latest(series, tick - offset, self._evaluator.settings)) is not None
+        }
+
+    def _step(self, labels: Labels, later: _Look, facts: Facts) -> _Step | None:
+        """None where there is nothing to compare a new sample with."""
+        earlier, last = self._earlier, self._last.get(labels)
+        if earlier is None or (earlier.reason and last is None):
+            return None
+        rise, doubt = _rise(labels, later.values[labels], last, later, facts.windows, present=labels in earlier.values)
+        return _Step(rise, doubt, last.since if last is not None and earlier.reason else self._since, later.round.end)
 
 
 def _look(storage: Storage, evaluator: Evaluator, a_round: Round, windows: tuple[FaultWindow, ...]) -> _Look:
@@ -79,28 +125,26 @@ def _look(storage: Storage, evaluator: Evaluator, a_round: Round, windows: tuple
     return _Look(a_round, {sample.labels: sample.value for sample in samples}, reason, held)
 
 
-def _span(earlier: _Look, later: _Look, last: dict[Labels, tuple[float, int]], windows: tuple[FaultWindow, ...]) -> CounterSpan:
+def _span(earlier: _Look, later: _Look, steps: list[_Step]) -> CounterSpan:
     start, end = earlier.round.start, later.round.end
     if reason := later.reason or earlier.reason:
         return CounterSpan(tick=later.round.tick, start=start, end=end, increase=None, reason=reason)
-    increase, doubts = 0.0, []
-    for labels, now in later.values.items():
-        rise, doubt = _rise(labels, now, last.get(labels), later, windows, present=labels in earlier.values)
-        increase += rise
-        doubts.append(doubt)
+    increase, doubts = sum((step.rise for step in steps), 0.0), [step.doubt for step in steps]
     lack = later.lack or earlier.lack
     doubts += [lack or _vanished(labels, later.held) for labels in earlier.values.keys() - later.values.keys()] or [lack]
     doubt = "; ".join(sorted(set(filter(None, doubts))))
-    return CounterSpan(tick=later.round.tick, start=start, end=end, increase=increase, doubt=doubt)
+    rises = [step for step in steps if step.rise]
+    rose = (min(step.start for step in rises), max(step.end for step in rises)) if rises else None
+    return CounterSpan(tick=later.round.tick, start=start, end=end, increase=increase, doubt=doubt, rose=rose)
 
 
 def _rise(
-    labels: Labels, now: float, last: tuple[float, int] | None, later: _Look, windows: tuple[FaultWindow, ...], *, present: bool
+    labels: Labels, now: float, last: _Seen | None, later: _Look, windows: tuple[FaultWindow, ...], *, present: bool
 ) -> tuple[float, str]:
     """By how much one series rose since it was last seen, and what makes that doubtful. ``present``: in the earlier round."""
     if last is None:
         return now, ""  # counters are often created with their first event
-    before, seen = last
+    before, seen = last.value, last.since
     end = later.round.end
     member = label(labels, "member")
     if now >= before and (present or member not in restarted_during(windows, seen, end)):

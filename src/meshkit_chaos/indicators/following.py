@@ -125,8 +125,8 @@ class _Looking:
         if self._counters is None:
             point = self._state(storage, a_round, facts)
             return point if point.start == self._since else replace(point, start=self._since)
-        span = self._counters.at(storage, a_round, facts)
-        return None if span is None else replace(_classified(span, self._indicator.band), start=before)
+        span = self._counters.at(storage, a_round, facts, since=self._since)
+        return None if span is None else _classified(replace(span, start=before), self._indicator.band)
 
     def _state(self, storage: Storage, a_round: Round, facts: Facts) -> IndicatorPoint:
         held = held_during(facts.windows, a_round.start, a_round.end) if a_round.failed else frozenset()
@@ -150,7 +150,9 @@ def _classified(span: CounterSpan, band: Band) -> IndicatorPoint:
     reason = span.reason if state == "unknown" else ""
     if state == "good" and span.doubt:
         state, reason = "unknown", span.doubt
-    return IndicatorPoint(tick=span.tick, start=span.start, end=span.end, value=span.increase, state=state, reason=reason)
+    too_many = state == "bad" and band.assess(0) == "good"
+    start, end = span.rose if too_many and span.rose else (span.start, span.end)
+    return IndicatorPoint(tick=span.tick, start=start, end=end, value=span.increase, state=state, reason=reason)
 
 
 def _last_by(rounds: Sequence[Round], end: int) -> Round | None:

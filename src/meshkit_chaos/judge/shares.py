@@ -10,6 +10,7 @@ a pass must hold had all of it been bad, and a fail had all of it been good. A p
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from itertools import groupby, pairwise
@@ -83,7 +84,7 @@ def judge_share(record: Record, objective: Objective, indicator: Indicator) -> F
     tolerance = Tolerance(given=_given(objective, indicator.kind), every=every)
     cells = tuple(cells_of(points, every, indicator.kind))
     if indicator.kind == "event":
-        cells = tuple(_placed(cell, spans) for cell in cells)
+        cells = _placed(cells, points[1:], spans)
     share = measure(cells, spans, tolerance=tolerance, allowed=objective.allowed.value)
     good = any(_is_of(point, span, indicator.kind) for point in points if point.state == "good" for span in spans)
     within = [point for point in points if any(point.end >= span.start and point.start <= span.end for span in spans)]
@@ -133,10 +134,22 @@ def bad_share(points: Sequence[IndicatorPoint], span: PhaseSpan, *, every: int, 
     return bad / (span.end - span.start) if span.end > span.start else 0.0
 
 
-def _placed(cell: LookSpan, spans: Sequence[PhaseSpan]) -> LookSpan:
-    """An event that was seen over the border of a phase may have been on either side of it."""
-    over = any(cell.start < border < cell.end for span in spans for border in (span.start, span.end))
-    return replace(cell, state="unknown") if over and cell.state == "bad" else cell
+def _placed(cells: Sequence[LookSpan], points: Sequence[IndicatorPoint], spans: Sequence[PhaseSpan]) -> tuple[LookSpan, ...]:
+    """An event that was seen over the border of a phase may have been on either side of it.
+
+    Where a server scrapes, it may be older than the round before: from its member's last scrape on.
+    """
+    borders = [border for span in spans for border in (span.start, span.end)]
+    placed: list[LookSpan] = []
+    doubtful_from = math.inf
+    for cell, point in zip(reversed(cells), reversed(points), strict=True):
+        since = min(cell.start, point.start)
+        over = cell.state == "bad" and any(since < border < cell.end for border in borders)
+        if over:
+            doubtful_from = min(doubtful_from, since)
+        unknown = over or (cell.state == "good" and cell.end > doubtful_from)
+        placed.append(replace(cell, state="unknown") if unknown else cell)
+    return tuple(reversed(placed))
 
 
 def measure(cells: Sequence[LookSpan], spans: Sequence[PhaseSpan], *, tolerance: Tolerance, allowed: float) -> Share:

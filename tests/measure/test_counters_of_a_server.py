@@ -1,0 +1,75 @@
+"""Counters of members that a server scrapes one after the other: a round without news of one is no round without errors."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import replace
+from types import SimpleNamespace
+
+import pytest
+from msgspec import structs
+from past_record import objectives_of, record_of
+from scraped_past import MEMBERS, MS, SECOND, past
+
+from meshkit_chaos.journal.record import Record
+from meshkit_chaos.journal.recorder import Recorder
+from meshkit_chaos.judge.indicators import series_of
+from meshkit_chaos.judge.shares import judge_share
+from meshkit_chaos.measure.assembling import Assembler, ClockMap, Schedule
+from meshkit_chaos.measure.source import RawSeries
+from meshkit_chaos.promql import labels_of
+from meshkit_chaos.slo import Band, Indicator, Ratio
+
+ERRORS = Indicator(name="i", query="mesh_errors_total", band=Band.parse("== 0"), kind="event")
+HELD = replace(
+    past(0),
+    shape="errors",
+    every=SECOND,
+    act=(10 * SECOND,) * 2,
+    reverting=30 * SECOND,
+    restored=31 * SECOND,
+    ended=40 * SECOND,
+)
+STAYS = objectives_of(HELD)[1]
+
+
+def recorded(**errors_ms: Iterable[int]) -> Record:
+    """Members are scraped 100, 400 and 700 ms after each second. A fault is held from 10 s to 30 s."""
+    schedule = Schedule(every=SECOND, lag=0, member_label="instance", members={one: one for one in MEMBERS})
+    assembler, recorder = Assembler(schedule, begin=0), Recorder()
+    for member, phase in zip(MEMBERS, (100, 400, 700), strict=True):
+        times = tuple(range(phase * MS, HELD.ended, SECOND))
+        counts = [1000.0 + sum(at * MS <= time for at in errors_ms.get(member, ())) for time in times]
+        columns = {"up": [1.0] * len(times), ERRORS.query: counts}
+        assembler.take(RawSeries(labels_of(name, {"instance": member}), times, values) for name, values in columns.items())
+    for round_, samples in assembler.due(HELD.ended, ClockMap(offset=0, error=0)):
+        recorder.add_timed(round_, samples)
+    return record_of(HELD, SimpleNamespace(notes=(), recorder=recorder))
+
+
+def states(record: Record, good: str) -> set[str]:
+    points = series_of(record, structs.replace(ERRORS, band=Band.parse(good)))
+    return {point.state for point in points if 14 * SECOND < point.tick < 22 * SECOND}
+
+
+def test_errors_without_a_break_are_bad_without_a_break() -> None:
+    """Guard rails and ``until`` read these same points."""
+    record = recorded(m2=range(12_500, 22_400, 50))
+    assert states(record, "== 0") == {"bad"}
+    found = judge_share(record, structs.replace(STAYS, allowed=Ratio.parse("30%")), ERRORS)
+    assert (found.verdict, found.share.bad) == ("fail", 10 * SECOND)
+
+
+@pytest.mark.parametrize(("good", "state"), [("<= 5", "bad"), ("<= 6", "good"), (">= 6", "good"), (">= 7", "bad")])
+def test_a_band_is_about_all_members_in_one_interval(good: str, state: str) -> None:
+    """Each of three counts two a second."""
+    assert states(recorded(**dict.fromkeys(MEMBERS, range(0, 40_000, 500))), good) == {state}
+
+
+@pytest.mark.parametrize("member", MEMBERS)
+def test_an_error_at_the_border_of_a_phase_is_never_put_on_the_wrong_side(member: str) -> None:
+    """It is seen up to an interval later, and others were scraped in between."""
+    for at in (*range(7_950, 12_500, 300), *range(27_850, 33_000, 300)):
+        right = "fail" if 10_000 < at < 30_000 else "pass"
+        near = min(abs(at - 10_000), abs(at - 30_000)) < 2_000
+        assert judge_share(recorded(**{member: [at]}), STAYS, ERRORS).verdict in {right, "inconclusive" if near else right}, at
