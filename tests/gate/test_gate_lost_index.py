@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 from command_lines import command
-from gate_repository import AT, TOO_STRICT, begun, check, put
+from gate_repository import AT, POLICY, TOO_STRICT, begun, check, put
 
 from meshkit_chaos.campaign.results import read_results
 from meshkit_chaos.cli import gate_unindexed
@@ -87,3 +87,28 @@ def test_of_two_states_of_an_invocation_only_the_later_can_be_missing(backup: Pa
     assert "the index lacks 1 of the files" in check().out
     assert command("history", "import", "results/failed").code == 0
     assert "the index lacks" not in check().out
+
+
+def test_another_builds_failure_is_missed_where_nights_are_counted(backup: Path) -> None:
+    """It could be the one too many."""
+    put("another", TOO_STRICT, commit="c2")
+    shutil.copy(backup, INDEX)
+    Path("chaos-gate.yaml").write_text(POLICY.replace("]}", "], failures: {at_most: 0, nights: 5}}"), encoding="utf-8")
+    assert check().code == 2
+
+
+def test_a_restored_history_pushes_the_failure_too(backup: Path) -> None:
+    """Whoever pulls would see the pass alone."""
+    put("failed", TOO_STRICT)
+    shutil.copy(backup, INDEX)
+    assert command("history", "push", "remote").code == 0
+    assert command("history", "pull", "remote", "--history", "other").code == 0
+    assert check("--history", "other").code == 1
+
+
+@pytest.mark.usefixtures("backup")
+def test_a_pass_without_its_record_is_not_held_to_the_protected_branch() -> None:
+    """It may have raised its own limit."""
+    assert check("--policy-ref", "main").code == 0
+    ended = check("--policy-ref", "main", "--artifacts", "mistyped")
+    assert (ended.code, "--artifacts" in ended.out) == (2, True)

@@ -8,11 +8,13 @@ from pathlib import Path
 import bucket_server
 import pytest
 from command_lines import command
+from gate_repository import AT, begun, put
 from postgres_server import crash, server, started_again
 from served import served
 
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.errors import HistoryProblem
+from meshkit_chaos.history import bucket as buckets
 from meshkit_chaos.history.bucket import BucketStore
 from meshkit_chaos.history.database import open_postgres
 from meshkit_chaos.history.leases import Leases
@@ -70,6 +72,25 @@ def test_a_bucket_gets_a_file_once_unless_it_went_and_a_refusal_is_final(monkeyp
         with pytest.raises(HistoryProblem, match="cannot be written"):
             store.add({"runs/b": b"x"})
     assert methods == ["PUT", "HEAD", "HEAD", "PUT", "PUT"]
+
+
+@pytest.mark.parametrize(("status", "code"), [(503, 2), (403, 0)])
+def test_the_gate_waits_for_a_bucket_that_is_away(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, status: int, code: int
+) -> None:
+    """One that may not be listed is a note."""
+
+    async def bucket(_: Request) -> Answer:
+        return Answer(status=status)
+
+    begun(tmp_path, monkeypatch)
+    put("passed")
+    monkeypatch.setattr(buckets, "_RETRIES", {"max_retries": 0})
+    with served(bucket) as address:
+        for name, value in bucket_server.variables(address).items():
+            monkeypatch.setenv(name, value)
+        ended = command("gate", "check", *AT, "--artifacts", "s3://chaos")
+    assert (ended.code, "s3://chaos cannot be listed" in ended.out) == (code, True), ended
 
 
 @pytest.mark.slow

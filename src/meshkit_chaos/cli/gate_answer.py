@@ -79,7 +79,7 @@ class Gate(Struct, frozen=True, kw_only=True):
             checked=check_signatures(file.entries, self.signers) if self.signers else (),
             forms=forms(history, policy, self.policy_ref),
         )
-        decision = minding(missing, decision, subject, history.store)
+        decision = minding(missing, decision, policy, subject, history.store)
         if log.problems:
             sentence = f"the gate's log was changed, and nothing is decided on top of that: {log.problems[0]}"
             decision = structs.replace(decision, open=False, exit_code=UNPROVEN, sentence=sentence)

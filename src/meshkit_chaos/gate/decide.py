@@ -188,6 +188,10 @@ def _whole_policy(policy: Policy, evidence: Evidence, subject: Subject, *, now: 
     if not subject.known(policy.match):
         option = "--subject commit=…" if policy.match == "commit" else "--digest FILE"
         yield _of_policy("subject-unknown", f"match: {policy.match} needs {option}", remedy=f"give {option}")
+    required = {name for asked in evidence.asked if asked.requirement.mode == "blocking" for name in asked.scenarios}
+    if evidence.held_to_git and (unread := [name for name in evidence.unread if name in required]):
+        sentence = f"the record of {listed(unread)} cannot be read, so it is not known what it demanded"
+        yield _of_policy("no-objective", sentence, remedy="name the place of the records with --artifacts, or run it again")
     if policy.nightly is not None and (evidence.nightly_silent or not evidence.nightly_came):
         when = (
             "the schedule has no past" if evidence.nightly_expected is None else f"expected {minute(evidence.nightly_expected)}"

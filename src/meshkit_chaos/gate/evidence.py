@@ -78,6 +78,8 @@ class Evidence(Struct, frozen=True, kw_only=True):
     simulated: frozenset[str] = frozenset()
     eased: dict[str, Eased] = {}
     unread: tuple[str, ...] = ()
+    held_to_git: bool = False
+    """Whether records were to be compared with the scenarios of a protected branch."""
     against: dict[str, tuple[Against, ...]] = {}
     nights: dict[str, tuple[PastScenario, ...]] = {}
     not_there: tuple[str, ...] = ()

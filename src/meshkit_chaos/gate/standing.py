@@ -79,7 +79,7 @@ def with_easings(evidence: Evidence, reader: HistoryReader, policy: Policy, subj
             if more is not None:
                 found[name] = _joined(found[name], more) if name in found else more
     unread = tuple(name for name, newest in decided.items() if newest.verdict == "pass" and recorded(newest.invocation) is None)
-    return structs.replace(evidence, eased=found, unread=unread)
+    return structs.replace(evidence, eased=found, unread=unread, held_to_git=forms.committed is not not_committed)
 
 
 def _of_other_results(evidence: Evidence, comparing: _Comparing) -> Iterator[tuple[str, Eased | None]]:

@@ -17,6 +17,7 @@ from meshkit_chaos.history.file_store import FileStore
 from meshkit_chaos.history.index import Documents, History, no_documents
 from meshkit_chaos.history.logs import bundle_of_logs, logs_name
 from meshkit_chaos.history.marking import is_mark
+from meshkit_chaos.history.unindexed import unindexed_bundles
 
 _BYTES_AT_ONCE: Final = 64 * 2**20
 
@@ -35,10 +36,10 @@ class Transferred:
 def push(history: History, remote: FileStore) -> Transferred:
     """Put the newest bundle of every invocation, every mark, and what people were told, where they are not yet.
 
-    Raises HistoryProblem, UsageError.
+    Those that a restored index lacks go along: they may hold a failure. Raises HistoryProblem, UsageError.
     """
     there = remote.names()
-    bundles = frozenset(history.bundles().values())
+    bundles = frozenset((*unindexed_bundles(history, history.store), *history.bundles().values()))
     ours = (*bundles, *_beside(history.store, bundles), *history.write_deliveries())
     lacking = sorted(name for name in ours if name not in there)
     refused: list[tuple[str, str]] = []
