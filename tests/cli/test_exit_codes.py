@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import shutil
 import subprocess
 import sys
 from collections.abc import Callable
@@ -67,7 +68,10 @@ def quarantined_lab(tmp_path: Path) -> str:
 
 def kept(tmp_path: Path) -> tuple[object, ...]:
     """A history with one invocation in it."""
-    assert command("history", "import", out_of(tmp_path), "--history", tmp_path / "kept").code == 0
+    made = tmp_path.parent / "kept-for-exit-codes"
+    if not made.exists():
+        assert command("history", "import", out_of(made), "--history", made / "kept").code == 0
+    shutil.copytree(made, tmp_path, dirs_exist_ok=True)
     return ("--history", tmp_path / "kept")
 
 

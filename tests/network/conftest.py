@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import sys
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import TypeVar
 
@@ -14,7 +15,7 @@ from traces import Traces
 from meshkit_chaos.environments.kinds.process.spawning import marks
 from meshkit_chaos.environments.processes import kill_all
 from meshkit_chaos.errors import CannotRun
-from meshkit_chaos.faults import SWITCH
+from meshkit_chaos.faults import SWITCH, Unshape
 from meshkit_chaos.network.addresses import addresses
 from meshkit_chaos.network.lab import Lab
 from meshkit_chaos.network.needs import refuse_where_impossible
@@ -35,28 +36,45 @@ def possible() -> None:
         pytest.skip(error.message)
 
 
+@contextmanager
+def lab_in(folder: Path) -> Iterator[Lab]:
+    """A lab of three places, under a marker of its own; nothing of it is left."""
+    lab = Lab(folder, addresses(str(folder), NAMES))
+    process, _ = asyncio.run(lab.start(Network(), variables=marks(str(folder), SWITCH)))
+    traces = Traces.of(str(folder))
+    try:
+        yield lab
+    finally:
+        kill_all(str(folder), within_s=2)
+        process.wait()
+        traces.assert_gone()
+
+
 @pytest.fixture
-def with_lab(possible: None, tmp_path: Path) -> WithLab[T]:
-    """Do something with a lab of three places, in a folder and under a marker of its own; nothing of it is left."""
-    number = 0
+def with_new_lab(possible: None, tmp_path_factory: pytest.TempPathFactory) -> WithLab[T]:
+    """Do something with a lab that is made for it."""
 
     def execute(work: Callable[[Lab], Awaitable[T]]) -> T:
-        nonlocal number
-        number += 1
-        folder = tmp_path / f"lab-{number}"
-        folder.mkdir()
-
-        async def whole() -> T:
-            lab = Lab(folder, addresses(str(folder), NAMES))
-            process, _ = await lab.start(Network(), variables=marks(str(folder), SWITCH))
-            traces = Traces.of(str(folder))
-            try:
-                return await work(lab)
-            finally:
-                kill_all(str(folder), within_s=2)
-                process.wait()
-                traces.assert_gone()
-
-        return asyncio.run(whole())
+        with lab_in(tmp_path_factory.mktemp("lab")) as lab:
+            return asyncio.run(work(lab))
 
     return execute
+
+
+@pytest.fixture(scope="module")
+def shared_lab(possible: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
+    with lab_in(tmp_path_factory.mktemp("lab")) as lab:
+        yield lab
+
+
+@pytest.fixture
+def with_lab(shared_lab: Lab) -> WithLab[T]:
+    """Do something with a lab without layers. A test that may leave packets under way takes a new one."""
+
+    async def unshaped(work: Callable[[Lab], Awaitable[T]]) -> T:
+        for member, layers in (await shared_lab.in_force()).items():
+            for layer in layers:
+                await shared_lab.change(Unshape(member=member, layer=layer))
+        return await work(shared_lab)
+
+    return lambda work: asyncio.run(unshaped(work))

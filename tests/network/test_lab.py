@@ -231,14 +231,14 @@ def test_a_jitter_can_keep_the_order(with_lab: WithLab) -> None:
     assert sorted(free) == kept != free
 
 
-def test_a_rate_limits_what_passes(with_lab: WithLab) -> None:
+def test_a_rate_limits_what_passes(with_new_lab: WithLab) -> None:
     """No more bits pass in a second than were asked for, and what would queue for too long is dropped."""
 
     async def work(lab: Lab) -> tuple[list[tuple[int, float]], PacketCounts]:
         await lab.change(shape(rate=4_000_000))
         return await sent(lab, 300, size=972, counted=True), await counts(lab)  # 1000 bytes with the headers: 2 ms each
 
-    arrived, counted = with_lab(work)
+    arrived, counted = with_new_lab(work)
     assert len(arrived) == 300 - counted.dropped >= 90
     assert counted.dropped > 0
     assert max(late for _, late in arrived) >= 0.15  # nearly as long as the queue may be
@@ -263,7 +263,7 @@ def test_layers_add_up_and_are_lifted_one_by_one(with_lab: WithLab) -> None:
     assert none < 0.005
 
 
-def test_only_some_packets_can_be_meant(with_lab: WithLab) -> None:
+def test_only_some_packets_can_be_meant(with_new_lab: WithLab) -> None:
     """With UDP blocked, TCP still connects."""
 
     async def work(lab: Lab) -> int:
@@ -278,7 +278,7 @@ def test_only_some_packets_can_be_meant(with_lab: WithLab) -> None:
         listener.close()
         return len(await sent(lab, 20))
 
-    assert with_lab(work) == 0
+    assert with_new_lab(work) == 0
 
 
 def test_dns_alone_can_be_lost(with_lab: WithLab) -> None:
@@ -292,7 +292,7 @@ def test_dns_alone_can_be_lost(with_lab: WithLab) -> None:
     assert with_lab(work) == (10, 0, 10)
 
 
-def test_what_observes_does_not_pass_the_switch(with_lab: WithLab) -> None:
+def test_what_observes_does_not_pass_the_switch(with_new_lab: WithLab) -> None:
     """A member that is cut off in both directions from everybody is still reached, by its address and by its name."""
 
     async def work(lab: Lab) -> bytes:
@@ -312,7 +312,7 @@ def test_what_observes_does_not_pass_the_switch(with_lab: WithLab) -> None:
         server.close()
         return heard
 
-    assert with_lab(work) == b"hello hello "
+    assert with_new_lab(work) == b"hello hello "
 
 
 def test_a_program_inside_knows_members_by_name_and_nothing_else(with_lab: WithLab) -> None:
@@ -393,7 +393,7 @@ def test_a_caller_who_says_nothing_holds_nothing_up(with_lab: WithLab) -> None:
     assert with_lab(work) == (20, b"")
 
 
-def test_labs_do_not_meet(with_lab: WithLab) -> None:
+def test_labs_do_not_meet(with_new_lab: WithLab) -> None:
     """Two labs at once have segments of their own, and nothing passes from one to the other."""
 
     async def inner(first: Lab) -> None:
@@ -407,9 +407,9 @@ def test_labs_do_not_meet(with_lab: WithLab) -> None:
             stranger.close()
             return len(await sent(first, 10, all_come=True)), len(await sent(second, 10, all_come=True))
 
-        assert await loop.run_in_executor(None, with_lab, work) == (10, 10)
+        assert await loop.run_in_executor(None, with_new_lab, work) == (10, 10)
 
-    with_lab(inner)
+    with_new_lab(inner)
 
 
 ASKS = """

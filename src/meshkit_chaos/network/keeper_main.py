@@ -139,6 +139,7 @@ def main() -> int:
     """Set up, say so, serve for ever; 1 with the reason on standard output where it cannot be set up."""
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, signal.SIG_IGN)
+    gc.freeze()  # what was imported stays: collections need not look through it
     settings = decode(sys.argv[1], say.LabSettings)
     clock = SystemClock()
     try:

@@ -180,5 +180,7 @@ def _reverting(record: Record) -> dict[str, int]:
 
 
 if __name__ == "__main__":
-    gc.freeze()  # the runner waits for this process to end: Python need not take its modules apart
-    sys.exit(main())
+    gc.set_threshold(200_000)  # the runner waits for its imports, which leave no garbage
+    code = main()
+    gc.freeze()  # and for its end: Python need not take its modules apart
+    sys.exit(code)
