@@ -15,7 +15,7 @@ BY_FILE := -n $(WORKERS) --dist loadfile --no-loadscope-reorder
 # images of containers often forbid it; every process of the tests would then compile all that it imports
 export PYTHONDONTWRITEBYTECODE :=
 
-.PHONY: demo test ci quick lab rest check bench docs lock clean
+.PHONY: demo test ci quick lab rest punctual check bench docs lock clean
 .DELETE_ON_ERROR:
 
 demo: $(VENV)/.lab  ## Break a small real mesh and look at the report.
@@ -25,15 +25,19 @@ test: check quick  ## Everything that is fast, and every rule of the house.
 
 ci: $(VENV)/.ci check  ## The slow proofs too.
 	$(MAKE) --jobs 2 --keep-going lab rest
+	$(MAKE) punctual
 
 quick: $(VENV)/.dev  ## The fast tests alone.
 	$(BIN)/python -m pytest $(BY_FILE) -m "not slow"
 
 lab: $(VENV)/.ci  ## The half of `ci` that waits for real meshes.
-	MESHKIT_CHAOS_THOROUGH=1 $(PYTEST) -n $(SLOW_WORKERS) --dist worksteal -m lab
+	MESHKIT_CHAOS_THOROUGH=1 $(PYTEST) -n $(SLOW_WORKERS) --dist worksteal -m "lab and not punctual"
 
 rest: $(VENV)/.ci  ## The half that computes meanwhile, and gives way to it.
 	MESHKIT_CHAOS_THOROUGH=1 nice -n 5 $(PYTEST) $(BY_FILE) -m "not lab"
+
+punctual: $(VENV)/.ci  ## The few proofs that need an idle machine.
+	MESHKIT_CHAOS_THOROUGH=1 $(PYTEST) -n 2 --dist worksteal -m punctual
 
 check: $(VENV)/.dev  ## Formatting, lint, types, import contract.
 	$(BIN)/ruff format --check .

@@ -10,6 +10,7 @@ _WITHIN_S = 180.0
 _MEANT_TO_FAIL = "leader-back-in-half-a-second"
 
 
+@pytest.mark.punctual
 def test_the_demo_twice_in_a_row(corner: Corner) -> None:
     """Each time every scenario comes out as it should, the one that is meant to fail included, and nothing is left."""
     for out in ("first", "second"):

@@ -44,6 +44,7 @@ def run(corner: Corner, example: Path, built: Path) -> tuple[int, LabRun]:
     return started.ended(within=_WITHIN_S), started
 
 
+@pytest.mark.punctual
 def test_availability_as_a_client_sees_it_is_judged(corner: Corner, example: Path) -> None:
     """The client is a native binary with the digest that was built; it notices the leader's death, and the report plots it."""
     code, built = build(corner, example)

@@ -142,6 +142,7 @@ def team(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Team]:
     assert not list(made.forge.temporary.glob("meshkit-chaos-*")), "something was left behind"
 
 
+@pytest.mark.punctual
 def test_a_broken_promise_keeps_releases_back_until_it_is_kept_again(team: Team) -> None:
     """One ticket for one cause over two nights; the night after the repair closes it, and opens the gate."""
     team.edit(SOURCE, '"MESH_FAULTS", ""', '"MESH_FAULTS", "drain-ignored"')

@@ -140,6 +140,7 @@ def witnesses_of(record: Record, samples: Samples) -> tuple[Seen, Seen, Seen]:
     )
 
 
+@pytest.mark.punctual
 def test_three_witnesses_agree_and_the_faster_one_is_narrower(tmp_path: Path, request: pytest.FixtureRequest) -> None:
     """Their intervals overlap in every run; in each run that all of them saw, each is narrower than that of the slower one.
 

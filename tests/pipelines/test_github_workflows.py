@@ -66,6 +66,7 @@ def good_night(forge: Forge) -> Ended:
     return forge.act("schedule", "chaos-nightly") if "inconclusive" in results and "fail" not in results else night
 
 
+@pytest.mark.punctual
 def test_a_night_a_release_a_regression_a_block_and_an_override(forge: Forge) -> None:
     """Each step is an invocation of its own: what one leaves in the history is all that the next one knows.
 
