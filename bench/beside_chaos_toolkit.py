@@ -19,6 +19,7 @@ import statistics
 import subprocess
 import sys
 import tempfile
+import threading
 import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
@@ -128,7 +129,10 @@ def ended(
             wait_until(down, within=20)
             time.sleep(0.3)
             process.send_signal(sent)
-        code = process.wait(60)
+        limit = threading.Timer(60, process.kill)  # `wait(60)` would look only every 50 ms
+        limit.start()
+        code = process.wait()
+        limit.cancel()
     return Ended(code=code, seconds=time.perf_counter() - start, said=log.read_text(encoding="utf-8", errors="replace"))
 
 
