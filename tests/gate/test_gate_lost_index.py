@@ -10,7 +10,7 @@ from command_lines import command
 from gate_repository import AT, POLICY, TOO_STRICT, begun, check, put
 
 from meshkit_chaos.campaign.results import read_results
-from meshkit_chaos.cli import gate_unindexed
+from meshkit_chaos.gate import stale_index
 
 
 def test_nothing_goes_on_until_it_is_rebuilt(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -55,7 +55,7 @@ def test_what_other_writers_have_under_way_holds_no_release_up(backup: Path, mon
     shutil.copy(backup, INDEX)
     ended = check()
     assert (ended.code, "the index lacks 2 of the files" in ended.out) == (0, True)
-    monkeypatch.setattr(gate_unindexed, "MOST_JUDGED", 1)
+    monkeypatch.setattr(stale_index, "MOST_JUDGED", 1)
     assert check().code == 2
 
 

@@ -33,13 +33,15 @@ HELD = replace(
 STAYS = objectives_of(HELD)[1]
 
 
-def recorded(**errors_ms: Iterable[int]) -> Record:
+def recorded(*, reset: str = "", **errors_ms: Iterable[int]) -> Record:
     """Members are scraped 100, 400 and 700 ms after each second. A fault is held from 10 s to 30 s."""
     schedule = Schedule(every=SECOND, lag=0, member_label="instance", members={one: one for one in MEMBERS})
     assembler, recorder = Assembler(schedule, begin=0), Recorder()
     for member, phase in zip(MEMBERS, (100, 400, 700), strict=True):
         times = tuple(range(phase * MS, HELD.ended, SECOND))
         counts = [1000.0 + sum(at * MS <= time for at in errors_ms.get(member, ())) for time in times]
+        if member == reset:
+            counts[18:] = [0.0] * len(counts[18:])
         columns = {"up": [1.0] * len(times), ERRORS.query: counts}
         assembler.take(RawSeries(labels_of(name, {"instance": member}), times, values) for name, values in columns.items())
     for round_, samples in assembler.due(HELD.ended, ClockMap(offset=0, error=0)):
@@ -73,3 +75,9 @@ def test_an_error_at_the_border_of_a_phase_is_never_put_on_the_wrong_side(member
         right = "fail" if 10_000 < at < 30_000 else "pass"
         near = min(abs(at - 10_000), abs(at - 30_000)) < 2_000
         assert judge_share(recorded(**{member: [at]}), STAYS, ERRORS).verdict in {right, "inconclusive" if near else right}, at
+
+
+def test_a_reset_is_unknown_until_the_next_scrape_of_its_member() -> None:
+    """What it may have lost is not made good by news of the others (trap 9)."""
+    found = judge_share(recorded(reset="m2"), STAYS, ERRORS)
+    assert (found.verdict, found.share.unknown) == ("inconclusive", SECOND)

@@ -38,9 +38,9 @@ SETTINGS: Final[dict[str, Any]] = {
 def serve(*, history: str, artifacts: str | None, host: str, port: int, **options: Any) -> None:
     """Until it is interrupted or told to end. Raises CannotRun where what serves is not installed, and HistoryProblem."""
     try:
-        import uvicorn  # noqa: PLC0415  # only here
+        import uvicorn  # noqa: PLC0415  # an extra, which may be missing
 
-        from meshkit_chaos.dashboard.server.app import application  # noqa: PLC0415  # only here
+        from meshkit_chaos.dashboard.server.app import application  # noqa: PLC0415  # an extra, which may be missing
     except ImportError as error:
         raise CannotRun(
             f"serving needs {error.name}, which is not installed",

@@ -61,11 +61,11 @@ class Gate(Struct, frozen=True, kw_only=True):
 
         Closed where the log was changed: nothing is decided on top of that.
         """
-        from meshkit_chaos.cli.gate_unindexed import minding, unindexed  # noqa: PLC0415  # start-up time
         from meshkit_chaos.gate.answer import answer  # noqa: PLC0415  # start-up time
         from meshkit_chaos.gate.decision import UNPROVEN  # noqa: PLC0415  # start-up time
         from meshkit_chaos.gate.protected import names_of  # noqa: PLC0415  # starts git
         from meshkit_chaos.gate.signatures import check_signatures  # noqa: PLC0415  # start-up time
+        from meshkit_chaos.gate.stale_index import unindexed, with_unindexed  # noqa: PLC0415  # start-up time
 
         commit, log = subject.commit, self._logged()
         subject = structs.replace(subject, aliases=names_of(commit, Path()) if commit.strip() else ())
@@ -79,7 +79,7 @@ class Gate(Struct, frozen=True, kw_only=True):
             checked=check_signatures(file.entries, self.signers) if self.signers else (),
             forms=forms(history, policy, self.policy_ref),
         )
-        decision = minding(missing, decision, policy, subject, history.store)
+        decision = with_unindexed(missing, decision, policy, subject, history.store)
         if log.problems:
             sentence = f"the gate's log was changed, and nothing is decided on top of that: {log.problems[0]}"
             decision = structs.replace(decision, open=False, exit_code=UNPROVEN, sentence=sentence)

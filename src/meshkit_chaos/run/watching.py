@@ -15,7 +15,7 @@ _OF_SETTLING: Final = 2 * 10**9
 
 
 def converged_by(plan: Plan, injected: Mapping[str, int]) -> int:
-    """When every ``converge`` objective will have been watched long enough, with two rounds to spare."""
+    """When every ``converge`` objective will have been watched long enough, with a margin."""
     return _converged(plan, injected) + _margin(plan)
 
 

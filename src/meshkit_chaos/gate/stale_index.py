@@ -37,7 +37,7 @@ def unindexed(index: IndexReader, store: Store) -> Unindexed:
         return Unindexed(unlisted=error.message, away=isinstance(error, HistoryAway))
 
 
-def minding(missing: Unindexed, decision: Decision, policy: Policy, subject: Subject, store: Store) -> Decision:
+def with_unindexed(missing: Unindexed, decision: Decision, policy: Policy, subject: Subject, store: Store) -> Decision:
     """Closed where what is missing may speak against the subject. The rest is a note: others write all the time."""
     if missing.away and decision.open:
         return _closed(decision, f"the evidence is out of reach, so ask again later: {missing.unlisted}")
