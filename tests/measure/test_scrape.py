@@ -18,7 +18,8 @@ from meshkit_chaos.journal.recorder import MemberSamples
 from meshkit_chaos.journal.samples import Round
 from meshkit_chaos.measure.exposition import Wanted
 from meshkit_chaos.measure.fetch import NoPage, Page, fetch, scrape_client
-from meshkit_chaos.measure.scrape import Scraper, labelled, up_labels, with_target
+from meshkit_chaos.measure.scrape import Scraper
+from meshkit_chaos.measure.target_labels import labelled, up_labels, with_target
 from meshkit_chaos.promql.series import labels_of
 from meshkit_chaos.slo import Duration
 
