@@ -389,6 +389,7 @@ By command:
 | `notify status` | nothing is overdue, ambiguous or dead | 2 |
 | `notify test` | the channel took the message | 2 |
 | `notify preview`, `notify lint`, `notify resolve` | shown; no error; settled | 4 |
+| `calibrate` | no indicator is blind | 1 if one is; 2 if an outage could not be run or observed; 3 if dirty; 4 |
 | `mutate` | every key objective that passed noticed every distortion | 1 if one stayed green; 2 if none had passed |
 
 In the library, each error class carries its exit code and who must act:

@@ -12,6 +12,7 @@ import pytest
 from lab_runs import Corner
 
 from meshkit_chaos.cli.packs import pack_named, packs
+from meshkit_chaos.judge.exit_code import UNDECIDED
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]
 WHICH = os.environ.get("MESHKIT_CHAOS_PACKS", "smoke")
@@ -60,3 +61,29 @@ def test_a_pack_runs_as_it_is_laid_down(empty: Corner, name: str) -> None:
     fails = set(_FAILS.findall(pack_named(name).files()["README.md"]))
     assert found
     assert found == {scenario: "fail" if scenario in fails else "pass" for scenario in found}
+
+
+def _scenario_files() -> Iterator[object]:
+    """Every scenario file of every pack. One runs in CI; the others take minutes together."""
+    for pack in packs():
+        for file in pack.files():
+            if file.startswith("chaos-scenarios") and not file.endswith(".test.yaml"):
+                in_ci = (pack.name, file) == ("etcd", "chaos-scenarios.yaml")
+                yield pytest.param(pack.name, file, marks=() if in_ci else pytest.mark.nightly)
+
+
+@pytest.mark.parametrize(("name", "file"), list(_scenario_files()))
+def test_a_pack_has_no_blind_indicator(empty: Corner, name: str, file: str) -> None:
+    """`calibrate` passes on the real program, and leaves no process or folder behind."""
+    folder = empty.folder / "chaos"
+    code, _, said = empty.command("init", str(folder), "--mesh", name)
+    assert code == 0, said
+    for _ in range(_ATTEMPTS):
+        ran = empty.start("calibrate", "--file", file, "--allow-commands", cwd=folder)
+        code = ran.ended(within=_WITHIN_S)
+        if "there is no executable" in ran.printed():
+            pytest.skip(f"a program is missing, .ci/run installs it: {ran.printed()}")
+        assert not empty.left()
+        if code != UNDECIDED:
+            break
+    assert code == 0, ran.printed()

@@ -23,6 +23,7 @@ _COMMANDS: Final[dict[str, tuple[str, str]]] = {
     "init": ("init", "Write a first scenario file with its tests and its environment."),
     "new": ("new", "Add a scenario and its tests to a scenario file."),
     "test": ("rehearse", "Test scenarios in virtual time: which mesh passes them, and which fails."),
+    "calibrate": ("calibrate", "Freeze and kill all members to find indicators that cannot see them."),
     "mutate": ("mutate", "Distort the samples of a stored run: which objectives notice?"),
     "shrink": ("shrink", "Find the fewest and gentlest faults with which a run still fails."),
     "worst": ("worst", "Find the moment at which a fault hurts longest."),

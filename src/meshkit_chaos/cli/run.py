@@ -285,13 +285,13 @@ def spread_over(scenario: Scenario, spread: Duration) -> Scenario:
     return scenario if scenario.spread > NO_TIME else msgspec.structs.replace(scenario, spread=spread)
 
 
-def fresh_folder(out: Path | None) -> Path:
-    """The folder for results.
+def fresh_folder(out: Path | None, *, parent: Path = Path("chaos-results")) -> Path:
+    """The folder for results: ``out``, or a new one in ``parent``.
 
     Raises UsageError for one that is not empty, EnvironmentDirty if a run in it still has to be undone.
     """
     if out is None:
-        return _folder_of_its_own(Path("chaos-results") / time.strftime("%Y%m%d-%H%M%S"))
+        return _folder_of_its_own(parent / time.strftime("%Y%m%d-%H%M%S"))
     folder = out
     if folder.exists() and not folder.is_dir():
         raise UsageError(f"{folder} is not a folder", hint="name a new or empty folder with --out")

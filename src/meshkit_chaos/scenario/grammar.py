@@ -99,6 +99,11 @@ class IndicatorText(Strict):
         "baseline: the round is `unknown`, or the series is left out as Prometheus does (`skip`).",
         Indicator.missing,
     )
+    good_when_down: bool | None = key(
+        "Set to `true` if the indicator should stay good while every member is down, as *at most one leader* does. "
+        "`calibrate` then does not report it as blind. Runs ignore this key.",
+        default=False,
+    )
     description: Text | None = key("What it means that the indicator is good, for reports.", Indicator.description)
 
 

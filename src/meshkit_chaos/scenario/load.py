@@ -29,7 +29,7 @@ from meshkit_chaos.scenario.lint import lint_plans, lint_scenarios, lint_unused
 from meshkit_chaos.scenario.model import ScenarioFile
 from meshkit_chaos.scenario.refusal import Refuse
 from meshkit_chaos.scenario.yaml_positions import Node, compose
-from meshkit_chaos.slo import Duration
+from meshkit_chaos.slo import Duration, Indicator
 
 __all__ = ["Loaded", "load_environment", "load_scenarios"]
 
@@ -55,22 +55,27 @@ def load_scenarios(
     read = _admitted_scenarios(composed.root, path=path)
     findings = Findings(path, composed.root)
     drafts: list[Draft] = []
+    indicators: tuple[Indicator, ...] = ()
     if read.text is not None:
         metrics = environment.metrics if environment is not None else None
         every = round_every or (metrics.every if metrics is not None else usual(Metrics.every))
-        drafts = _linted(read, findings, Surroundings(environment=environment, round_every=every, exported=exported))
+        around = Surroundings(environment=environment, round_every=every, exported=exported)
+        drafts, indicators = _linted(read, findings, around)
     right = not any(found.severity == "error" for found in (*composed.problems, *read.problems, *findings.problems))
     if refuse is not None and environment is not None and right:
         lint_plans(drafts, environment, refuse)
     problems = without_echoes(composed, (*read.problems, *findings.problems))
     scenarios = tuple(draft.scenario for draft in drafts)
     named = read.text.environment if read.text is not None else None
+    written = (read.text.indicators if read.text is not None else None) or {}
     value = ScenarioFile(
         path=path,
         digest=hashlib.sha256(data).hexdigest(),
         environment=named,
         scenarios=scenarios,
         was={draft.scenario.id: draft.text.was for draft in drafts if draft.text.was},
+        indicators=indicators,
+        good_when_down=tuple(name for name, text in written.items() if text.good_when_down),
     )
     return loaded(value, problems)
 
@@ -138,7 +143,7 @@ def _rest(data: Any, places: list[Place], problems: tuple[Problem, ...]) -> _Rea
     return _Read(text=text, problems=problems, positions=positions, broken=unknown, defaults_broken=defaults_broken)
 
 
-def _linted(read: _Read, findings: Findings, around: Surroundings) -> list[Draft]:
+def _linted(read: _Read, findings: Findings, around: Surroundings) -> tuple[list[Draft], tuple[Indicator, ...]]:
     assert read.text is not None
     at = At(findings, ())
     measured = measured_indicators(read.text.indicators or {}, at=at.below("indicators"), around=around, broken=read.broken)
@@ -152,4 +157,4 @@ def _linted(read: _Read, findings: Findings, around: Surroundings) -> list[Draft
         lint_unused(drafts, measured, at=at.below("indicators"))
     if read.defaults_broken:
         findings.problems[:] = [found for found in findings.problems if found.rule != "MC120"]
-    return drafts
+    return drafts, tuple(one.indicator for one in measured.values())

@@ -220,6 +220,7 @@ class ScenarioFile(Struct, frozen=True, kw_only=True):
     """A whole document. ``environment`` is the path it names, as written; ``digest`` is of the bytes that were read.
 
     ``was``: by its id, which id a renamed scenario had before. It is no part of the scenario: the same is run under both names.
+    ``indicators``: all that the file defines, used or not. ``good_when_down``: those that ``calibrate`` expects to stay good.
     """
 
     path: str
@@ -227,3 +228,5 @@ class ScenarioFile(Struct, frozen=True, kw_only=True):
     environment: str | None
     scenarios: tuple[Scenario, ...]
     was: dict[str, str] = {}
+    indicators: tuple[Indicator, ...] = ()
+    good_when_down: tuple[str, ...] = ()

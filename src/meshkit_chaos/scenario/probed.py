@@ -9,6 +9,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from meshkit_chaos import promql
+from meshkit_chaos.slo import Indicator, TcpCheck
 from meshkit_chaos.slo.probe import PROBE_SERIES
 
 _OURS: Final = "member"
@@ -19,6 +20,20 @@ def probes_read(query: promql.Query, probes: Iterable[str]) -> tuple[str, ...]:
     if not named_probes(query):
         return ()
     return tuple(probe for probe in probes if any(_reads(selector, probe) for selector in query.selectors))
+
+
+def connect_only_probes(indicator: Indicator, indicators: Iterable[Indicator]) -> tuple[str, ...]:
+    """The probes among ``indicators`` that ``indicator`` reads and that only open a TCP connection.
+
+    The kernel completes the handshake for a listening process, so such a probe succeeds even if the process does not run.
+    """
+    probes = [one.probe for one in indicators if one.probe is not None]
+    names = [probe.name for probe in probes if isinstance(probe.check, TcpCheck) and probe.check.expect is None]
+    try:
+        selectors = promql.parse(indicator.query).selectors if names else ()
+    except promql.PromQLError:
+        return ()
+    return tuple(name for name in names if any(_reads(selector, name) for selector in selectors))
 
 
 def reads_only(query: promql.Query, probes: Iterable[str]) -> bool:

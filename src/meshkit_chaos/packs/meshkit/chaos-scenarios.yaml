@@ -27,6 +27,7 @@ indicators:
   one-at-most:
     promql: sum(probe_success{probe="one-leader"})
     good: "<= 1"
+    good_when_down: true
     description: no two nodes say that they lead
   fence-grows:
     probe:
@@ -38,6 +39,7 @@ indicators:
     promql: max(resets(probe_value{probe="fence-grows"}[30s]))
     good: "== 0"
     missing: skip # between two leases there is no token
+    good_when_down: true
     description: no node is shown a lower fence token than before
   leader-stays:
     promql: probe_value{probe="fence-grows"}

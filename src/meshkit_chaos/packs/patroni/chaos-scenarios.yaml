@@ -29,11 +29,13 @@ indicators:
   one-at-most:
     promql: sum(probe_success{probe="writes"})
     good: "<= 1"
+    good_when_down: true
     description: no two servers take writes
   nothing-undone:
     promql: resets(max(patroni_postgres_timeline * patroni_primary > 0)[30s:1s])
     good: "== 0"
     missing: skip # between two primaries there is no timeline
+    good_when_down: true
     description: no primary goes on from before its predecessor, whose writes would be lost
   replicas:
     promql: sum(patroni_replica)

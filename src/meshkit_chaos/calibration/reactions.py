@@ -1,0 +1,144 @@
+"""Determine from a run's record how each indicator reacted while all members were down. Pure.
+
+An indicator notices an outage if it stops being good and does not become good again while the members are down. Unknown counts,
+because a frozen member's series simply disappears. It counts only if the indicator's own query has no value: a sample that is
+unknown because of the runner or the metrics server says nothing about the indicator and is left out.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from itertools import takewhile
+from typing import Final
+
+from msgspec.structs import replace
+
+from meshkit_chaos.calibration.outages import longest_window
+from meshkit_chaos.calibration.results import Reaction
+from meshkit_chaos.indicators import SCRAPE, Facts, Follower, IndicatorPoint, probes_of
+from meshkit_chaos.journal.record import FaultWindow, Record
+from meshkit_chaos.judge.indicators import every_of, near_names
+from meshkit_chaos.promql import parse
+from meshkit_chaos.promql.selection import Selection
+from meshkit_chaos.scenario.probed import connect_only_probes
+from meshkit_chaos.slo import Duration, Indicator
+from meshkit_chaos.slo.band import Goodness
+from meshkit_chaos.slo.probe import CONNECT_ONLY_HINT
+
+_FEWEST_SAMPLES: Final = 2
+_BASELINE_SAMPLES: Final = 4
+_FRESH_ROUNDS: Final = 4
+_DECLARE: Final = "if it is meant to be good without any member, as 'at most one leader' is, add `good_when_down: true` to it"
+_Points = Sequence[IndicatorPoint]
+
+
+def reaction_of(record: Record, indicator: Indicator, window: FaultWindow, *, good_when_down: bool) -> Reaction:
+    """``window`` is the outage, which must have been injected and held to its end."""
+    assert window.injected is not None
+    assert window.revert_intended is not None
+    points, trouble = _usable_points(record, indicator, outage_start=window.intended)
+    baseline = [point for point in points if point.end <= window.intended][-_BASELINE_SAMPLES:]
+    since_intent = [point for point in points if window.intended < point.end <= window.revert_intended]
+    down = [point for point in since_intent if point.tick >= window.injected]
+    reaction = Reaction(indicator=indicator.name, result="inconclusive", baseline=_state_of(baseline))
+    if not baseline:
+        return replace(reaction, detail=_with_cause("there is no usable sample from before the outage", trouble))
+    if reaction.baseline == "unknown":
+        return _without_data(record, indicator, reaction, baseline[-1])
+    if len(down) < _FEWEST_SAMPLES or window.revert_intended - down[-1].end > _longest_gap(record, indicator):
+        detail = _with_cause("too few usable samples were taken at the end of the outage", trouble)
+        return replace(reaction, detail=detail, hint="run it again, or hold the outage longer with --hold")
+    if changed := _change(indicator, reaction.baseline, since_intent):
+        return _noticed(reaction, changed, since=window.intended)
+    if reaction.baseline == "bad":
+        detail = f"bad before and during the outage: its value was {baseline[-1].value:g}, and good is {indicator.band}"
+        return replace(reaction, result="never-good", detail=detail, hint=_unmatched(record, indicator))
+    if good_when_down:
+        return replace(reaction, result="expected", hint=_unmatched(record, indicator))
+    last = next(point for point in reversed(since_intent) if point.state == "good")
+    detail = f"good while every member was down: its value was {last.value:g}, and good is {indicator.band}"
+    return replace(reaction, result="stayed-good", detail=detail, hint=_why_blind(record, indicator, window))
+
+
+def _usable_points(record: Record, indicator: Indicator, *, outage_start: int) -> tuple[list[IndicatorPoint], str]:
+    """The indicator in every round that the instrument completed, and the last reason for leaving a round out."""
+    assert record.started is not None
+    follower = Follower(indicator, probes_of(record.started.plan.scenario.indicators))
+    facts, points, trouble, lost = Facts(record.entries), [], "", ""
+    for sampled in record.samples.rounds_of(follower.source):
+        broken_probe = next(iter(sampled.failed.values()), "") if sampled.source != SCRAPE else ""
+        spans_lost_round = bool(lost) and indicator.kind == "event"
+        lost = sampled.doubt or broken_probe
+        # In a scenario, one silent target makes every query unknown. During the outage that would hide a query that is good.
+        in_outage = not lost and sampled.end > outage_start
+        point = follower.at(record.samples, replace(sampled, failed={}) if in_outage else sampled, facts)
+        if lost:
+            trouble = lost
+        elif point is not None and not spans_lost_round:
+            points.append(point)
+    return points, trouble
+
+
+def _state_of(baseline: _Points) -> Goodness:
+    states = {point.state for point in baseline}
+    return "good" if "good" in states else "bad" if "bad" in states else "unknown"
+
+
+def _longest_gap(record: Record, indicator: Indicator) -> int:
+    """How long before the end of the outage the last sample may be, for it to show the state at the end."""
+    return _FRESH_ROUNDS * every_of(record, indicator)
+
+
+def _change(indicator: Indicator, baseline: Goodness, points: _Points) -> _Points:
+    """The samples that show a lasting change from the baseline; empty if there is none."""
+    if indicator.kind == "event" and baseline == "good" and any(point.state == "bad" for point in points):
+        return points  # a counter of errors need not rise between every two samples
+    final = list(takewhile(lambda point: point.state != baseline, reversed(points)))
+    return final[::-1] if len(final) >= _FEWEST_SAMPLES else ()
+
+
+def _noticed(reaction: Reaction, changed: _Points, *, since: int) -> Reaction:
+    def first_ms(state: Goodness) -> int | None:
+        first = next((point for point in changed if point.state == state != reaction.baseline), None)
+        return None if first is None else -((since - first.end) // 10**6)
+
+    return replace(
+        reaction,
+        result="noticed",
+        bad_after_ms=first_ms("bad"),
+        unknown_after_ms=first_ms("unknown"),
+        good_after_ms=first_ms("good"),
+    )
+
+
+def _without_data(record: Record, indicator: Indicator, reaction: Reaction, last: IndicatorPoint) -> Reaction:
+    detail = f"unknown while every member was up: {last.reason}"
+    return replace(reaction, result="no-data", detail=detail, hint=_unmatched(record, indicator))
+
+
+def _with_cause(sentence: str, cause: str) -> str:
+    return f"{sentence}: {cause}" if cause else sentence
+
+
+def _unmatched(record: Record, indicator: Indicator) -> str:
+    """Name the first selector of the query that matched no series in the whole run."""
+    if misspelt := near_names(record, indicator.query):
+        return misspelt
+    for selector in parse(indicator.query).selectors:
+        if not Selection(selector).of(record.samples):
+            matchers = ", ".join(str(matcher) for matcher in selector.matchers if matcher.name != "__name__")
+            return f"no series of this environment matches {selector.metric}{{{matchers}}}"
+    return ""
+
+
+def _why_blind(record: Record, indicator: Indicator, window: FaultWindow) -> str:
+    assert record.started is not None
+    assert window.injected is not None
+    assert window.revert_intended is not None
+    if window.fault == "pause" and connect_only_probes(indicator, record.started.plan.scenario.indicators):
+        return f"its probe only opens a TCP connection, which a frozen process still accepts: {CONNECT_ONLY_HINT}"
+    if unmatched := _unmatched(record, indicator):
+        return unmatched
+    if (longest := longest_window(indicator)) >= Duration(window.revert_intended - window.injected):
+        return f"its range window of {longest} is longer than the outage: shorten the window, or use a longer --hold"
+    return f"check that it reads these members, and not another cluster, a proxy or a cache; {_DECLARE}"

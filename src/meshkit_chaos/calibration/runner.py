@@ -1,0 +1,128 @@
+"""Run a calibration: one ordinary run for each outage, with the engine's journal, watchdog and verified rollback.
+
+The runs are recorded below ``runs/``, where ``recover`` finds them. No invocation log is written, so ``history add`` rejects
+the folder and a calibration can never count as a scenario's result.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from msgspec.structs import replace
+
+from meshkit_chaos.calibration.outages import OUTAGES, Outage, default_hold, outage_scenario
+from meshkit_chaos.calibration.reactions import reaction_of
+from meshkit_chaos.calibration.results import BLIND, CalibrationResult, OutageResult
+from meshkit_chaos.campaign.campaign import RUNS, Execute, RunOf
+from meshkit_chaos.clock import Clock, ulid
+from meshkit_chaos.errors import CannotRun
+from meshkit_chaos.journal import events as ev
+from meshkit_chaos.journal.reading import read_record
+from meshkit_chaos.journal.record import Record, fault_windows
+from meshkit_chaos.judge.assumptions import faults_bit, not_run, record_whole
+from meshkit_chaos.judge.conduct import judge_outcome
+from meshkit_chaos.judge.surroundings import environment_of, left_nothing
+from meshkit_chaos.plan import Capabilities, make_plan
+from meshkit_chaos.plan.refusing import refusals
+from meshkit_chaos.scenario.environment import EnvironmentDescription
+from meshkit_chaos.scenario.model import Scenario, ScenarioFile
+from meshkit_chaos.slo import Duration
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Calibration:
+    """Which indicators to calibrate, and where. ``file`` must have at least one indicator.
+
+    ``hold`` is the length of each outage; None derives it from the indicators.
+    """
+
+    file: ScenarioFile
+    environment: EnvironmentDescription
+    capabilities: Capabilities
+    outages: tuple[Outage, ...] = OUTAGES
+    hold: Duration | None = None
+
+    @property
+    def outage_length(self) -> Duration:
+        return self.hold or default_hold(self.file, self.environment)
+
+    @property
+    def scenarios(self) -> dict[Outage, Scenario]:
+        return {one: outage_scenario(one, self.file, self.environment, hold=self.outage_length) for one in self.outages}
+
+
+def calibrate(
+    calibration: Calibration, *, out: Path, execute: Execute, clock: Clock, stopped: Callable[[], str] = lambda: ""
+) -> CalibrationResult:
+    """Run every outage that the environment supports. ``stopped`` returns the reason to start no further run, if any.
+
+    Raises EnvironmentDirty or JournalUnwritable if a run cannot start.
+    """
+    results: list[OutageResult] = []
+    interrupted = ""
+    for outage, scenario in calibration.scenarios.items():
+        if reason := interrupted or stopped() or _unsupported(calibration, scenario):
+            results.append(OutageResult(outage=outage, problem=reason))
+            continue
+        run = RunOf(run=ulid(clock), folder=out / RUNS / scenario.id / "001", repeat=1, subject={})
+        try:
+            execute(make_plan(scenario, calibration.environment, calibration.capabilities, seed=0), run)
+        except CannotRun as error:
+            results.append(OutageResult(outage=outage, problem=error.with_hint))
+            continue
+        record = read_record(run.folder)
+        results.append(replace(_evaluated(outage, record, calibration.file), record=str(run.folder)))
+        if results[-1].dirty:
+            interrupted = "the environment was left dirty"
+        elif (signal := record.first(ev.SignalReceived)) is not None:
+            interrupted = f"{signal[1].signal} received"
+    return _combined(calibration, results)
+
+
+def _unsupported(calibration: Calibration, scenario: Scenario) -> str:
+    reasons = refusals(scenario, calibration.environment, calibration.capabilities)
+    return "; ".join(f"{one.reason} ({one.hint})" if one.hint else one.reason for one in reasons)
+
+
+def _evaluated(outage: Outage, record: Record, file: ScenarioFile) -> OutageResult:
+    state, reason, _ = environment_of(record)
+    restored = state in ("clean", "untouched")
+    # Many clusters need an operator to start again after losing every member. That is harmless once they are torn down.
+    result = OutageResult(
+        outage=outage, rollback_problem="" if restored else reason, dirty=not (restored or left_nothing(record))
+    )
+    if problem := _incomplete(record):
+        return replace(result, problem=problem)
+    (window,) = fault_windows(record)
+    reactions = (reaction_of(record, one, window, good_when_down=one.name in file.good_when_down) for one in file.indicators)
+    return replace(result, reactions=tuple(reactions))
+
+
+def _incomplete(record: Record) -> str:
+    """Why the record does not show every member down for the whole hold; empty if it does."""
+    if (never_started := not_run(record)) is not None:
+        return never_started.sentence
+    for finding in (record_whole(record), *faults_bit(record)):
+        if finding.verdict == "invalid":
+            return f"{finding.sentence} ({finding.hint})" if finding.hint else finding.sentence
+    windows, aborted = fault_windows(record), record.first(ev.AbortDecided)
+    reverted_at = windows[0].revert_intended if windows else None
+    if reverted_at is None or record.crashed or (aborted is not None and aborted[0].t <= reverted_at):
+        return judge_outcome(record).sentence
+    return ""
+
+
+def _combined(calibration: Calibration, results: Sequence[OutageResult]) -> CalibrationResult:
+    reactions = [reaction for result in results for reaction in result.reactions]
+    blind = tuple(dict.fromkeys(one.indicator for one in reactions if one.result in BLIND))
+    undecided = any(result.problem for result in results) or any(one.result == "inconclusive" for one in reactions)
+    return CalibrationResult(
+        verdict="fail" if blind else "inconclusive" if undecided else "pass",
+        blind=blind,
+        file=calibration.file.path,
+        environment=calibration.environment.name,
+        hold_ms=calibration.outage_length.ns // 10**6,
+        outages=tuple(results),
+    )

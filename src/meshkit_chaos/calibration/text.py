@@ -1,0 +1,83 @@
+"""A calibration result as text: a table of indicators by outage, the details, and a summary line. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from meshkit_chaos.calibration.results import CalibrationResult, OutageResult, Reaction, Result
+from meshkit_chaos.judge.phrases import at_most, counted
+
+_LABELS: Final[dict[Result, str]] = {
+    "expected": "stayed good (expected)",
+    "stayed-good": "STAYED GOOD",
+    "never-good": "NEVER GOOD",
+    "no-data": "NO DATA",
+    "inconclusive": "inconclusive",
+}
+
+
+def calibration_text(result: CalibrationResult, *, recover: str) -> str:
+    """``recover`` is the command that restores a dirty environment."""
+    sections = (_table(result), _details(result), _problems(result, recover), [_summary(result)])
+    return "\n\n".join(filter(None, ("\n".join(section) for section in sections))) + "\n"
+
+
+def _table(result: CalibrationResult) -> Iterator[str]:
+    ran = [outage for outage in result.outages if outage.reactions]
+    if not ran:
+        return
+    rows = [["indicator", *(f"{outage.outage} all members" for outage in ran)]]
+    rows += [[row[0].indicator, *map(_cell, row)] for row in zip(*(outage.reactions for outage in ran), strict=True)]
+    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+    for row in rows:
+        yield "   ".join(cell.ljust(width) for cell, width in zip(row, widths, strict=True)).rstrip()
+
+
+def _cell(reaction: Reaction) -> str:
+    if reaction.result != "noticed":
+        return _LABELS[reaction.result]
+    times = {"bad": reaction.bad_after_ms, "unknown": reaction.unknown_after_ms, "good": reaction.good_after_ms}
+    changes = sorted((ms, state) for state, ms in times.items() if ms is not None)
+    cell = ", ".join(f"{state} within {at_most(ms * 10**6)}" for ms, state in changes)
+    return f"{cell} (bad before)" if reaction.baseline == "bad" else cell
+
+
+def _details(result: CalibrationResult) -> Iterator[str]:
+    """A finding that is the same in both outages is printed once."""
+    outages_by_finding: dict[tuple[str, str, str], list[str]] = {}
+    for outage in result.outages:
+        for one in outage.reactions:
+            if one.detail or one.hint:
+                finding = (one.indicator, one.detail or _LABELS[one.result], one.hint)
+                outages_by_finding.setdefault(finding, []).append(outage.outage)
+    for (indicator, detail, hint), outages in outages_by_finding.items():
+        yield f"{indicator} ({', '.join(outages)}): {detail}"
+        if hint:
+            yield f"  hint: {hint}"
+
+
+def _problems(result: CalibrationResult, recover: str) -> Iterator[str]:
+    for outage in result.outages:
+        if outage.problem:
+            yield f"could not {outage.outage} all members: {outage.problem}"
+            yield from _alternative(outage, result)
+        if outage.dirty:
+            yield f"the environment is dirty after the {outage.outage}: {outage.rollback_problem}\n  hint: {recover}"
+        elif outage.rollback_problem:
+            yield f"note: the members did not recover from the {outage.outage}, and were torn down: {outage.rollback_problem}"
+
+
+def _alternative(failed: OutageResult, result: CalibrationResult) -> Iterator[str]:
+    for outage in result.outages:
+        if outage.reactions and not failed.record and not outage.dirty:
+            yield f"  hint: use --only {outage.outage} to calibrate without it"
+
+
+def _summary(result: CalibrationResult) -> str:
+    total = counted(max(len(outage.reactions) for outage in result.outages), "indicator")
+    if result.verdict == "fail":
+        return f"✗ Fail: {len(result.blind)} of {total} cannot see these members: {', '.join(result.blind)}"
+    if result.verdict == "inconclusive":
+        return "? Inconclusive: the calibration is incomplete"
+    return f"✓ Pass: {total} calibrated, none is blind"

@@ -1,0 +1,113 @@
+"""``calibrate``: freeze and kill all members, and report which indicators noticed."""
+
+from __future__ import annotations
+
+from contextlib import closing
+from pathlib import Path
+
+import click
+import msgspec
+
+from meshkit_chaos.calibration.outages import OUTAGES, Outage
+from meshkit_chaos.calibration.runner import Calibration, calibrate
+from meshkit_chaos.calibration.text import calibration_text
+from meshkit_chaos.cli import run as running
+from meshkit_chaos.cli.app import conceal, runs_in, say
+from meshkit_chaos.cli.built import BUILT
+from meshkit_chaos.cli.histories import HISTORY
+from meshkit_chaos.cli.options import ALLOW, ENVIRONMENT, FILE, FORMAT, VARS, duration, json_text, pairs
+from meshkit_chaos.cli.run_targets import RunTarget
+from meshkit_chaos.cli.standing_place import StandingPlace
+from meshkit_chaos.clock import SystemClock
+from meshkit_chaos.errors import UsageError
+from meshkit_chaos.report.live import LiveView
+from meshkit_chaos.run.signals import minded
+from meshkit_chaos.slo import Duration
+
+
+@click.command("calibrate", epilog="Example: meshkit-chaos calibrate --file chaos-scenarios.yaml")
+@FILE
+@ENVIRONMENT
+@VARS
+@click.option("--only", type=click.Choice(OUTAGES), help="Run only this outage.  [default: both]")
+@click.option(
+    "--hold", metavar="DURATION", help="How long the members stay down.  [default: 5s, or longer if an indicator needs it]"
+)
+@click.option(
+    "--allow-outage",
+    is_flag=True,
+    help="Take down all members of an environment that this command did not deploy. Data held only in memory is lost.",
+)
+@click.option(
+    "--out", type=click.Path(path_type=Path), help="An empty or new folder for the records.  [default: chaos-calibration/TIME]"
+)
+@HISTORY
+@BUILT
+@ALLOW
+@FORMAT
+def calibrate_command(
+    file: Path,
+    environment: str | None,
+    given: tuple[str, ...],
+    only: Outage | None,
+    hold: str | None,
+    allow_outage: bool,
+    out: Path | None,
+    history: str,
+    built: Path | None,
+    allow: bool,
+    form: str,
+) -> int:
+    """Find indicators that cannot see the members.
+
+    Deploys the environment, freezes all members, then kills them, and reports for each indicator of the scenario file whether
+    it noticed and how fast. Mark an indicator that should stay good, such as "at most one leader", with `good_when_down: true`.
+    The runs never count as results; --history is used only for an environment's lease.
+
+    Exit codes: 0 no indicator is blind, 1 an indicator stayed good, was never good or had no data, 2 an outage could not be
+    run or observed, 3 the environment was left dirty, 4 the command line or a file is wrong.
+    """
+    variables, length = pairs(given, option="--var"), _hold(hold)
+    with LiveView(echo=say, console=running.console()) as view:
+        talk = running.RunTeller(view).talk()
+        place, scenarios = running.open_place(
+            file, environment, variables, talk, wait=running.NO_TIME, allow=allow, built=built
+        )
+        with closing(place):
+            _require_consent(place, allow_outage=allow_outage)
+            calibration = Calibration(
+                file=scenarios,
+                environment=place.description,
+                capabilities=place.capabilities,
+                outages=(only,) if only else OUTAGES,
+                hold=length,
+            )
+            place.permit(tuple(calibration.scenarios.values()), allow=allow)
+            conceal(place.redactor.text)
+            with running.lease_for(place, history, None, wait=running.NO_TIME) as lease, minded() as signals:
+                folder = running.fresh_folder(out, parent=Path("chaos-calibration"))
+                runs_in(folder)
+                execute = lease.guarded(place.execute) if lease else place.execute
+                result = calibrate(calibration, out=folder, execute=execute, clock=SystemClock(), stopped=signals.stopped)
+    if form == "json":
+        click.echo(place.redactor.text(json_text(msgspec.to_builtins(result))))
+    else:
+        say("")
+        click.echo(place.redactor.text(calibration_text(result, recover=f"meshkit-chaos recover {folder}")), nl=False)
+    return result.exit_code
+
+
+def _hold(text: str | None) -> Duration | None:
+    hold = None if text is None else duration(text, option="--hold")
+    if hold is not None and hold <= running.NO_TIME:
+        raise UsageError(f"--hold is {text}; expected a duration above zero", hint="such as --hold 10s")
+    return hold
+
+
+def _require_consent(place: RunTarget, *, allow_outage: bool) -> None:
+    if isinstance(place, StandingPlace) and not allow_outage:
+        raise UsageError(
+            f"calibrate takes down all {len(place.capabilities.members)} members of {place.description.name} at once, "
+            "and it did not deploy that environment",
+            hint="add --allow-outage if nobody depends on it, or choose a disposable environment with --env FILE",
+        )

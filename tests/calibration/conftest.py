@@ -1,0 +1,8 @@
+"""Calibration tests reuse the virtual runs, the attached mesh and the metrics servers of other folders."""
+
+from __future__ import annotations
+
+import sys
+from pathlib import Path
+
+sys.path[:0] = [str(Path(__file__).parents[1] / folder) for folder in ("run", "environments", "measure")]
