@@ -133,9 +133,9 @@ def test_members_that_do_not_start_again(tmp_path: Path, deployed: bool, code: i
 
 
 def test_a_calibration_cannot_enter_the_history(tmp_path: Path) -> None:
-    """`history add` rejects the folder, while `recover` accepts it."""
+    """`history import` rejects the folder, while `recover` accepts it."""
     assert calibrated(tmp_path, f"{{{ANSWERS}}}").code == 0
-    assert command("history", "add", tmp_path / "out", "--history", tmp_path / "history").code == 2
+    assert command("history", "import", tmp_path / "out", "--history", tmp_path / "history").code == 2
     assert command("recover", tmp_path / "out").code == 0
 
 

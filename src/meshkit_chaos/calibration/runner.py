@@ -1,6 +1,6 @@
 """Run a calibration: one ordinary run for each outage, with the engine's journal, watchdog and verified rollback.
 
-The runs are recorded below ``runs/``, where ``recover`` finds them. No invocation log is written, so ``history add`` rejects
+The runs are recorded below ``runs/``, where ``recover`` finds them. No invocation log is written, so ``history import`` rejects
 the folder and a calibration can never count as a scenario's result.
 """
 
