@@ -285,6 +285,7 @@ def promql_page() -> str:
                 {
                     "over a range": subset.RANGE_FUNCTIONS,
                     "of one number": subset.MATHS_FUNCTIONS,
+                    "of a date, in UTC": subset.DATE_FUNCTIONS,
                     "others": subset.OTHER_FUNCTIONS,
                 },
             ),
@@ -299,12 +300,15 @@ runs and whenever it is judged again. What is below is the whole subset. Anythin
 read; nothing is approximated.
 
 Also there: selectors with `=`, `!=`, `=~` and `!~`; `offset`; range selectors; subqueries; `on` and `ignoring`;
-`group_left` and `group_right`; unary minus; numbers and texts. Not there: native histograms and `count_values`.
+`group_left` and `group_right`; unary minus; numbers and texts. Not there: native histograms and the `@` modifier.
 
 Semantics are those of Prometheus: staleness markers, a lookback of five minutes, extrapolation. A range leaves out a sample
 exactly at its start, as Prometheus 3 does. The evaluator is compared with Prometheus 2.42 on generated queries in
 `tests/promql`, with the older rule for ranges. Two series that become alike inside a subquery, if only at different steps,
 are refused where Prometheus refuses them.
+
+`time()` and `timestamp()` count from 1970. [Queries](../queries.md) explains labels, alert expressions, and the two cases in
+which a result is stricter than Prometheus's.
 
 An indicator is one number. A query that gives no series, several series, or NaN at some instant is *unknown* there, and unknown
 is never good. So is one that skips a series that is NaN or gone: see
@@ -323,7 +327,7 @@ def _instead() -> list[tuple[str, str]]:
     texts = {node.value for node in ast.walk(tree) if isinstance(node, ast.Constant) and isinstance(node.value, str)}
     native = {f"histogram_{text}" for text in texts}
     known = sorted(name for name in texts | native if name not in subset.FUNCTIONS and subset.function_hint(name))
-    return [*((name, subset.function_hint(name)) for name in known), ("count_values", subset.aggregation_hint("count_values"))]
+    return [(name, subset.function_hint(name)) for name in known]
 
 
 def exit_codes_page() -> str:

@@ -80,3 +80,11 @@ def test_metrics_that_every_world_has_are_not_told_again(tmp_path: Path) -> None
     given = propose(scenario, lab(), folder=tmp_path / "b", shared=shared)
     assert len(given.tests) == 2
     assert not any("mesh_a" in test for test in given.tests)
+
+
+@pytest.mark.parametrize("alert", ["queue_length > 100", "my_ready == 0"])
+def test_worlds_are_proposed_for_an_alert(alert: str, tmp_path: Path) -> None:
+    """The values of the worlds lie on both sides of the alert's comparison."""
+    proposal = propose(written(f"{{alert: '{alert}'}}", "{converge: a, within: 5s}"), lab(), folder=tmp_path)
+    assert proposal.passes
+    assert not proposal.never_failed

@@ -61,6 +61,7 @@ def test_a_member_that_is_not_a_number_does_not_hide_behind_the_others(query: st
     assert {point.state for point in found if 2 * S < point.tick - T0 < BACK} == {"good"}
     assert late(found).state == "unknown"
     assert late(found).reason in {
+        'health{instance="m3"} is NaN',
         'health{instance="m3",member="m3"} is NaN',
         "the query returned NaN",
         "the query returned nothing",
@@ -84,13 +85,13 @@ def test_nan_that_comes_up_on_the_way_is_no_number_either() -> None:
     """An idle member's share of errors is 0/0: nobody knows whether it would have failed."""
     found = points("max(errors / requests)", band="== 0", errors=lambda member, at: 0.0, requests=healthy(0.0))
     assert found[0].state == "good"
-    assert (late(found).state, late(found).reason) == ("unknown", '{instance="m3",member="m3"} is NaN, from \'/\'')
+    assert (late(found).state, late(found).reason) == ("unknown", "{instance=\"m3\"} is NaN, from '/'")
 
 
 def test_a_limit_that_is_not_there_is_no_limit() -> None:
     """A comparison with ``scalar()`` of nothing is false for every member, which is no proof that none is over the limit."""
     found = points("sum(health > bool scalar(limit))", band="== 0", health=healthy(1.0))
-    assert (late(found).state, late(found).reason) == ("unknown", "a number is NaN, from scalar()")
+    assert (late(found).state, late(found).reason) == ("unknown", "a number is NaN, from scalar(): there is no series limit")
 
 
 def test_a_series_that_a_free_member_leaves_out_makes_the_round_unknown() -> None:

@@ -113,7 +113,7 @@ def test_no_counter_at_all_is_unknown() -> None:
     """An empty result is no proof that nothing happened."""
     points = counted(lambda member, at: None)
     assert {point.state for point in points} == {"unknown"}
-    assert points[0].reason == "the query returned nothing"
+    assert points[0].reason == "the query returned nothing: there is no series errors_total"
 
 
 def test_how_far_out_of_the_band() -> None:

@@ -154,6 +154,7 @@ def watch(
             external=described,
             members=known,
             selectors=selectors_of(queries, label="instance", members=known),
+            read=queries[0].selectors,
             metrics=tuple(name for one in queries for name in one.metric_names),
         )
         chosen = api or PrometheusApi(Exchange(way, clock), flavour=described.flavour)

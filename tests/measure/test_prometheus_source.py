@@ -228,6 +228,21 @@ def test_a_metric_that_is_not_there_is_told_with_near_names(loop: VirtualLoop) -
     assert isinstance(value, NoData)
 
 
+@pytest.mark.parametrize(
+    ("query", "blamed"),
+    [
+        ('sum(leads{job="etcd"})', 'job="etcd"'),
+        ('sum(leads{instance=~".*:2379"})', 'instance=~".*:2379"'),
+        ('sum(leads) + sum(leads{instance="a", zone="$zone"})', 'zone="$zone"'),
+        ('sum(leads{instance="a"})', ""),
+    ],
+)
+def test_a_matcher_that_the_server_applies_is_named(loop: VirtualLoop, query: str, blamed: str) -> None:
+    """Where the server returns nothing for a selector, the record says which matcher excluded the members' series."""
+    missing = watch(loop, ScrapedMesh(loop, phases=PHASES), seconds=6, query=query).noted(ev.MetricMissing)
+    assert [f"matches {blamed}" in one.matcher for one in missing] == ([True] if blamed else [])
+
+
 def test_samples_that_come_after_the_lag_make_the_next_round_doubtful(loop: VirtualLoop) -> None:
     """A lag that is longer than was said is found out, and never a pass."""
     mesh = ScrapedMesh(loop, phases=PHASES, visible_after=900 * MS)

@@ -26,7 +26,7 @@ DECISIONS: Final = (
     r"keep one of them|use one|give both|use it, or delete it|remove the (key|item), or write its value",
     r"rename (one of them|it)|give one of them an `id`|name each member once|one file holds one document",
     r"write the keys out, or put them under `defaults:`|write names, count or share",
-    r"give it `promql:` or `probe:`|repeat less, or write several scenarios|name their own pages: .*",
+    r"give it `promql:`, `alert:` or `probe:`|repeat less, or write several scenarios|name their own pages: .*",
     r"say `regression: on` in those that should be",
     # what the scenario is to say: nobody else knows
     r"say which text must be answered|sha256sum prints them|small letters, digits and '-'.*|letters, digits and '_'",

@@ -10,15 +10,17 @@ import json
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, cast
 
 from meshkit_chaos import promql
 from meshkit_chaos.campaign.rehearsal import Rehearsed, rehearse
+from meshkit_chaos.promql.syntax import COMPARISONS, Binary, Number, walk
 from meshkit_chaos.scenario.environment import EnvironmentDescription
 from meshkit_chaos.scenario.load_tests import load_tests
 from meshkit_chaos.scenario.model import FaultStep, Scenario
 from meshkit_chaos.scenario.world import BUILT_IN
 from meshkit_chaos.slo import Band, Duration, Indicator
+from meshkit_chaos.slo.band import Comparison
 
 _SECOND: Final = Duration(10**9)
 _OVER: Final = 2  # so many times the limit is surely too late
@@ -184,7 +186,7 @@ def _equalities(selector: promql.Selector) -> Sequence[promql.Matcher]:
 
 def _form(form: str, indicator: Indicator, selector: promql.Selector) -> str:
     """How one series behaves. ``first``: only the first one that a query reads moves, such as the numerator of a share."""
-    good, bad = _values(indicator.band)
+    good, bad = _alert_values(indicator) if indicator.alert else _values(indicator.band)
     if indicator.kind == "event":
         return "{rises: {good: 0, bad: 10}}"
     if selector.range_ns is not None:
@@ -194,6 +196,15 @@ def _form(form: str, indicator: Indicator, selector: promql.Selector) -> str:
     if form == "first" and selector != promql.parse(indicator.query).selectors[0]:
         return "{good: 1, bad: 1}"
     return f"{{good: {good:g}, bad: {bad:g}{', by: each' if form == 'each' else ''}}}"
+
+
+def _alert_values(indicator: Indicator) -> tuple[float, float]:
+    """A value at which the alert's first comparison with a number does not hold, and one at which it does."""
+    for node in walk(promql.parse(indicator.query).root):
+        if isinstance(node, Binary) and node.op in COMPARISONS and isinstance(node.right, Number):
+            firing, quiet = _values(Band(cast("Comparison", node.op), node.right.value))
+            return quiet, firing
+    return 1.0, 0.0
 
 
 def _values(band: Band) -> tuple[float, float]:

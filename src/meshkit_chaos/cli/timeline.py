@@ -37,7 +37,7 @@ def timeline(plan: Plan) -> str:
     rails = scenario.guard_rails if not plan.quiet else ()
     out += [f"  guard rail   abort once {guard.indicator} was bad for {guard.bad_for}" for guard in rails]
     for indicator in scenario.indicators:
-        out.append(f"  indicator    {indicator.name} ({indicator.kind}): {indicator.query} {indicator.band}")
+        out.append(f"  indicator    {indicator.name} ({indicator.kind}): {indicator.measures} {indicator.band}")
     if scenario.repeats.up_to > 1:
         out.append(f"  repeats      up to {scenario.repeats.up_to} runs, fail at failure {scenario.repeats.fail_at}")
     return "\n".join(out)

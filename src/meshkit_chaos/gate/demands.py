@@ -269,6 +269,7 @@ RULES: Final[dict[type, dict[str, Rule]]] = {
         "probe": _other,
         "description": _free,
         "missing": _now("skip"),
+        "alert": _other,
     },
     Objective: {
         "id": _free,
@@ -328,6 +329,7 @@ RULES: Final[dict[type, dict[str, Rule]]] = {
     Metrics: {
         "url": _other,
         "external": _other,
+        "job": _other,
         **dict.fromkeys(("every", "timeout", "names", "exposition"), _free),  # fewer rounds make a time wider, never shorter
     },
     ClientDescription: {

@@ -137,10 +137,12 @@ def plan_digest(record: Record) -> str:
         (environment, _ENVIRONMENT),
         (environment["simulated"] or {}, _SIMULATED),
         ((environment["simulated"] or {}).get("lease") or {}, _LEASE),
+        (environment["metrics"] or {}, _METRICS),
         (external, _EXTERNAL),
         (plan["scenario"]["steady_state"], _STEADY_STATE),
         *((one, _CLIENT) for one in environment["clients"]),
         *((one, _MEMBER) for one in environment["members"]),
+        *((one, _INDICATOR) for one in plan["scenario"]["indicators"]),
         *((one["probe"] or {}, _PROBE) for one in plan["scenario"]["indicators"]),
     ):
         for key, usual in added.items():
@@ -168,6 +170,8 @@ _ENVIRONMENT: Final[dict[str, object]] = {
 }
 _SIMULATED: Final[dict[str, object]] = {"lease": None}
 _LEASE: Final[dict[str, object]] = {"store": ""}
+_METRICS: Final[dict[str, object]] = {"job": ""}
+_INDICATOR: Final[dict[str, object]] = {"alert": False}
 _EXTERNAL: Final[dict[str, object]] = {"select": ""}
 _STEADY_STATE: Final[dict[str, object]] = {"within": str(Duration(0))}
 _MEMBER: Final[dict[str, object]] = {"user": ""}

@@ -17,7 +17,8 @@ from meshkit_chaos.indicators.rounds import Attendance, held_during, restarted_d
 from meshkit_chaos.journal.record import FaultWindow
 from meshkit_chaos.journal.samples import Round
 from meshkit_chaos.promql import EvaluationError, Evaluator, NoData, Sample, Storage, Vector, single
-from meshkit_chaos.promql.selection import Selection, latest
+from meshkit_chaos.promql.emptiness import why_empty
+from meshkit_chaos.promql.selection import latest
 from meshkit_chaos.promql.series import Labels, label
 
 
@@ -75,7 +76,7 @@ class Counters:
         self._earlier: _Look | None = None
         self._since = 0
         self._last: dict[Labels, _Seen] = {}
-        self._selections = {Selection(one): one.offset_ns for one in evaluator.query.selectors}
+        self._selections = {selection: one.offset_ns for one, selection in evaluator.selections.items()}
 
     def at(self, storage: Storage, a_round: Round, facts: Facts, *, since: int) -> CounterSpan | None:
         """The span that ends with a round; None for the first one. ``since``: the oldest instant that its values can be of."""
@@ -94,9 +95,9 @@ class Counters:
     def _instants(self, storage: Storage, tick: int) -> dict[Labels, int]:
         """Of the newest sample of each series."""
         return {
-            labels: newest[0]
+            series.labels: newest[0]
             for selection, offset in self._selections.items()
-            for labels, series in selection.of(storage)
+            for _, series in selection.of(storage)
             if (newest := latest(series, tick - offset, self._evaluator.settings)) is not None
         }
 
@@ -121,8 +122,12 @@ def _look(storage: Storage, evaluator: Evaluator, a_round: Round, windows: tuple
     for sample in samples:
         if isinstance(value := single(Vector((sample,))), NoData):
             return _Look(a_round, {}, value.reason, held)
-    reason = "" if samples else "the query returned nothing"
-    return _Look(a_round, {sample.labels: sample.value for sample in samples}, reason, held)
+    if not samples:
+        cause = why_empty(evaluator, evaluator.query.root, storage, a_round.tick)
+        return _Look(a_round, {}, f"the query returned nothing: {cause}", held)
+    # Only the stored labels say which member a counter belongs to.
+    stored = {labels: series.labels for selection in evaluator.selections.values() for labels, series in selection.of(storage)}
+    return _Look(a_round, {stored.get(labels, labels): value for labels, value in samples}, "", held)
 
 
 def _span(earlier: _Look, later: _Look, steps: list[_Step]) -> CounterSpan:

@@ -16,13 +16,17 @@ from typing import Final, NamedTuple, Protocol
 from msgspec import Struct
 from msgspec.structs import replace
 
+from meshkit_chaos.indicators.assessment import Assessment, Assessor, fires_despite_silence
 from meshkit_chaos.indicators.counters import Counters, CounterSpan
+from meshkit_chaos.indicators.duplicate_targets import DuplicateTargets
 from meshkit_chaos.indicators.facts import Facts
+from meshkit_chaos.indicators.hidden_evidence import assess_with_evidence, may_hide_evidence
 from meshkit_chaos.indicators.inputs import source_of, source_of_series, sources_of
 from meshkit_chaos.indicators.rounds import Attendance, held_during, silence
 from meshkit_chaos.indicators.rule_age import RuleAge
 from meshkit_chaos.journal.samples import Round, Samples
-from meshkit_chaos.promql import Evaluator, Labels, NoData, PromQLError, SeriesLike, Storage, parse
+from meshkit_chaos.promql import Evaluator, Labels, PromQLError, SeriesLike, Storage, parse
+from meshkit_chaos.promql.label_view import PrometheusView
 from meshkit_chaos.slo import Band, Duration, Goodness, Indicator, Probe
 
 _MISSED_ROUNDS: Final = 3
@@ -34,7 +38,7 @@ class IndicatorPoint(Struct, frozen=True, kw_only=True):
 
     ``tick`` is when the round was due, ``start`` when its first request left (for a span: that of the earlier round; where the
     query reads other sources too: that of their rounds), ``end`` when its last answer came. ``value`` is the query's value, for
-    a span the increase of the counter. ``reason`` says why a point is unknown.
+    a span the increase of the counter. ``reason`` says why a point is unknown, or what made it bad.
     """
 
     tick: int
@@ -78,7 +82,8 @@ class Follower:
         if self._broken:
             return unknown(a_round, self._broken)
         if self._looking is None:
-            self._looking = _Looking(self._indicator, Evaluator(self._query, facts.settings(self.source)), sampled, a_round)
+            evaluator = Evaluator(self._query, facts.settings(self.source), PrometheusView(self._query, facts.scrape_config))
+            self._looking = _Looking(self._indicator, evaluator, sampled, a_round)
         if not self._others:
             return self._looking.at(sampled, a_round, facts)
         known = {source: _last_by(sampled.rounds_of(source), a_round.end) for source in self._others}
@@ -116,12 +121,18 @@ class _Looking:
         attendance = None if skip else Attendance(evaluator, unbroken=unbroken)
         self._attendance = attendance
         self._counters = Counters(evaluator, attendance) if indicator.kind == "event" else None
-        self._age = RuleAge(evaluator.query, first.source)
+        self._age = RuleAge(evaluator, first.source)
+        self._assessor = Assessor(indicator, evaluator)
+        self._may_hide = may_hide_evidence(evaluator.query)
+        self._despite_silence = indicator.alert and fires_despite_silence(evaluator.query)
+        self._duplicates = DuplicateTargets(evaluator)
         self._since = first.start
 
     def at(self, storage: Storage, a_round: Round, facts: Facts) -> IndicatorPoint | None:
         """What a round says, from the oldest instant on that its values can be of."""
         before, self._since = self._since, self._age.since(storage, a_round, facts)
+        if facts.server_every(a_round.source) is not None and (mixed := self._duplicates.reason(storage, a_round.tick)):
+            return unknown(a_round, mixed)
         if self._counters is None:
             point = self._state(storage, a_round, facts)
             return point if point.start == self._since else replace(point, start=self._since)
@@ -131,13 +142,26 @@ class _Looking:
     def _state(self, storage: Storage, a_round: Round, facts: Facts) -> IndicatorPoint:
         held = held_during(facts.windows, a_round.start, a_round.end) if a_round.failed else frozenset()
         lack = self._attendance.lack(storage, a_round, facts) if self._attendance is not None else ""
-        if reason := silence(a_round, held) or lack:
-            return unknown(a_round, reason)
-        value = self._evaluator.number(storage, a_round.tick, skip_nan=self._indicator.missing == "skip")
-        if isinstance(value, NoData):
-            return unknown(a_round, value.reason)
-        state = self._indicator.band.assess(value)
-        return IndicatorPoint(tick=a_round.tick, start=a_round.start, end=a_round.end, value=value, state=state)
+        silent = silence(a_round, held)
+        # An alert that fires is bad even if the round is incomplete, unless the gap may be the reason why it fires.
+        may_fire = self._indicator.alert and (not silent or self._fires_through(a_round))
+        if (silent or lack) and not may_fire:
+            return unknown(a_round, silent or lack)
+        found = self._assess(storage, a_round.tick, facts)
+        if (silent or lack) and found.state != "bad":
+            return unknown(a_round, silent or lack)
+        return IndicatorPoint(
+            tick=a_round.tick, start=a_round.start, end=a_round.end, value=found.value, state=found.state, reason=found.reason
+        )
+
+    def _fires_through(self, a_round: Round) -> bool:
+        """Whether the round has no other flaw than failed scrapes, and the alert does not depend on what they hide."""
+        return self._despite_silence and not silence(a_round, frozenset(a_round.failed))
+
+    def _assess(self, storage: Storage, tick: int, facts: Facts) -> Assessment:
+        if self._may_hide:
+            return assess_with_evidence(self._assessor, storage, tick, facts, skip=self._indicator.missing == "skip")
+        return self._assessor.at(storage, tick)
 
 
 def unknown(a_round: Round, reason: str) -> IndicatorPoint:

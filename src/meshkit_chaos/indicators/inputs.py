@@ -10,6 +10,7 @@ from collections.abc import Container, Iterable, Iterator, Mapping
 from typing import Final
 
 from meshkit_chaos.promql import Labels, PromQLError, Query, Selector, label, parse
+from meshkit_chaos.promql.label_view import RECORDED_LABELS
 from meshkit_chaos.slo import Indicator, Probe
 from meshkit_chaos.slo.probe import PROBE_SERIES
 
@@ -94,5 +95,5 @@ def _selectors(query: str) -> tuple[Selector, ...]:
 
 def _covers(kept: Selector, wanted: Selector, *, by_matchers: bool) -> bool:
     """Whether whoever keeps what ``kept`` selects has what ``wanted`` does."""
-    demanded = {matcher for matcher in kept.matchers if matcher.name != _OURS} if by_matchers else set()
+    demanded = {matcher for matcher in kept.matchers if matcher.name not in RECORDED_LABELS} if by_matchers else set()
     return wanted.metric in _OF_EVERY_SCRAPE or (kept.metric in {"", wanted.metric} and demanded <= set(wanted.matchers))

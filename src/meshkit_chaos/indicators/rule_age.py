@@ -13,7 +13,7 @@ from typing import Final
 
 from meshkit_chaos.indicators.facts import Facts
 from meshkit_chaos.journal.samples import Round
-from meshkit_chaos.promql import EvaluationSettings, Labels, Query, Storage, label
+from meshkit_chaos.promql import EvaluationSettings, Evaluator, Labels, Storage, label
 from meshkit_chaos.promql.selection import Selection, latest
 
 _UP: Final = "up"
@@ -23,8 +23,9 @@ _TOOK: Final = "scrape_duration_seconds"
 class RuleAge:
     """Of one query, asked once for each round, oldest first. Whoever scrapes by themselves has no rules."""
 
-    def __init__(self, query: Query, source: str) -> None:
-        self._selections = [Selection(one, only=_is_of_rule) for one in query.selectors if one.range_ns is None]
+    def __init__(self, evaluator: Evaluator, source: str) -> None:
+        instant = (one for one in evaluator.query.selectors if one.range_ns is None)
+        self._selections = [Selection(one, evaluator.view, only=_is_of_rule) for one in instant]
         self._source = source
         self._longest = 0.0
         self._seen = -(2**63)

@@ -71,10 +71,7 @@ class PhaseEntered(Event, frozen=True, kw_only=True, tag="phase.entered"):
 
 
 class DeployIntended(Event, frozen=True, kw_only=True, tag="deploy.intended"):
-    """Members will be spawned under ``marker`` with the temporary folder ``data``.
-
-    Undo: end whatever bears the marker, remove the folder.
-    """
+    """Members will be spawned under ``marker`` in the temporary folder ``data``. Undo: end what is marked, remove it."""
 
     marker: str
     data: str
@@ -307,13 +304,15 @@ class SourceDescribed(Event, frozen=True, kw_only=True, tag="source.described"):
 class MetricMissing(Event, frozen=True, kw_only=True, tag="metric.missing"):
     """A source has no series of a metric that an indicator reads. ``near``: what it has that looks like it.
 
-    ``others``: who else has the metric, and how to say that they are of the mesh.
+    ``others``: who else has the metric, and how to say that they are of the mesh. ``matcher``: the members have the metric,
+    and this sentence names the matcher that selects none of its series.
     """
 
     source: str
     metric: str
     near: tuple[str, ...]
     others: str = ""
+    matcher: str = ""
 
 
 class LogCollected(Event, frozen=True, kw_only=True, tag="log.collected"):

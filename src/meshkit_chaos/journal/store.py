@@ -37,7 +37,10 @@ Hide = Callable[[ev.AnyEvent], ev.AnyEvent]
 
 
 class Journal:
-    """A writer. Make one with ``create`` (a new run) or ``take_over`` (an existing one)."""
+    """A writer. Make one with ``create`` (a new run) or ``take_over`` (an existing one).
+
+    ``opening`` holds the ``run.started`` entry once this writer has written it, for readers that start to follow later.
+    """
 
     def __init__(self, folder: Path, descriptor: int, clock: Clock, *, seq: int, offset: int) -> None:
         self._folder = folder
@@ -47,6 +50,7 @@ class Journal:
         self._offset = offset
         self._readers: list[Reader] = []
         self._hide: Hide | None = None
+        self.opening: tuple[ev.Entry, ...] = ()
 
     @classmethod
     def create(cls, folder: Path, clock: Clock) -> Journal:
@@ -117,6 +121,8 @@ class Journal:
                 os.ftruncate(self._descriptor, self._offset)
             raise _unwritable(self._folder, error) from error
         self._seq += 1
+        if isinstance(event, ev.RunStarted):
+            self.opening = (entry,)
         for reader in self._readers:
             reader(entry)
         return entry

@@ -66,7 +66,7 @@ def _unrecorded(record: Record, indicator: Indicator) -> str:
 
 def settings_of(record: Record, source: str) -> EvaluationSettings:
     """How the source's server evaluates; our own scraping evaluates as Prometheus 3 does."""
-    return Facts(entry for entry, _ in record.of(ev.SourceDescribed)).settings(source)
+    return Facts(record.entries).settings(source)
 
 
 def every_of(record: Record, indicator: Indicator) -> int:
@@ -97,12 +97,15 @@ def beyond(band: Band, value: float | None) -> float:
 
 def bad_values(points: Iterable[IndicatorPoint], indicator: Indicator) -> str:
     """``one-leader was 0, then 2 (expected == 1)``: how it was bad, which tells a missing leader from a second one."""
-    bad = [f"{point.value:g}" for point in points if point.state == "bad" and point.value is not None]
+    bad = [point for point in points if point.state == "bad" and point.value is not None]
     if not bad or indicator.kind == "event":
         return ""
-    turns = [value for value, _ in groupby(bad)]
+    reason = next((point.reason for point in bad if point.reason), "")
+    if indicator.alert:
+        return f"{indicator.name}: {reason}"
+    turns = [value for value, _ in groupby(f"{point.value:g}" for point in bad)]
     told = ", then ".join(turns[:_TURNS]) + (f", … {turns[-1]}" if len(turns) > _TURNS else "")
-    return f"{indicator.name} was {told} (expected {indicator.band})"
+    return f"{indicator.name} was {told} (expected {indicator.band})" + (f": {reason}" if reason else "")
 
 
 def near_names(record: Record, query: str) -> str:
@@ -114,9 +117,10 @@ def near_names(record: Record, query: str) -> str:
     recorded = sorted(record.samples.series)
     told = {event.metric: event.near for _, event in record.of(ev.MetricMissing)}
     others = {event.metric: event.others for _, event in record.of(ev.MetricMissing) if event.others}
-    hints = []
+    unmatched = [event for _, event in record.of(ev.MetricMissing) if event.matcher and event.metric in names]
+    hints = [event.matcher for event in unmatched]
     for name in names:
-        if name in record.samples.series:
+        if name in record.samples.series or any(event.metric == name for event in unmatched):
             continue
         if name in others:
             hints.append(f"no member exports {name}: {others[name]}")

@@ -17,13 +17,15 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Final, Literal
 
+from meshkit_chaos.indicators import Facts
 from meshkit_chaos.journal.record import Record, phase_spans
 from meshkit_chaos.journal.samples import Samples
 from meshkit_chaos.judge.indicators import every_of, series_of
 from meshkit_chaos.judge.objectives import judge_objective
 from meshkit_chaos.judge.observation import act_of
 from meshkit_chaos.judge.verdict import VerdictName
-from meshkit_chaos.promql import STALE, PromQLError, Selector, Series, is_stale, label, parse
+from meshkit_chaos.promql import STALE, PromQLError, Series, is_stale, parse
+from meshkit_chaos.promql.label_view import PrometheusView
 from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.slo import Indicator, Objective
 
@@ -188,23 +190,20 @@ def _at(series: Series, tick: int) -> float | None:
 def _changed(record: Record, indicator: Indicator, stretch: _Stretch, value: Value) -> Record:
     """The record with other samples of the series that the indicator's query selects."""
     try:
-        selectors = parse(indicator.query).selectors
+        query = parse(indicator.query)
     except PromQLError:
         return record
     ticks = tuple(a_round.tick for a_round in record.samples.rounds.get(indicator.source, ()) if stretch.holds(a_round.tick))
+    view = PrometheusView(query, Facts(record.entries).scrape_config)
+
+    def selected(one: Series) -> bool:
+        return any(view.selects(selector, one.labels) for selector in query.selectors)
+
     series = {
-        name: tuple(_rewritten(one, ticks, stretch, value) if _selected(one, selectors) else one for one in several)
+        name: tuple(_rewritten(one, ticks, stretch, value) if selected(one) else one for one in several)
         for name, several in record.samples.series.items()
     }
     return replace(record, samples=Samples(rounds=record.samples.rounds, series=series))
-
-
-def _selected(series: Series, selectors: Sequence[Selector]) -> bool:
-    return any(
-        (not selector.metric or selector.metric == label(series.labels, "__name__"))
-        and all(matcher.matches(label(series.labels, matcher.name)) for matcher in selector.matchers)
-        for selector in selectors
-    )
 
 
 def _rewritten(series: Series, ticks: Sequence[int], stretch: _Stretch, value: Value) -> Series:

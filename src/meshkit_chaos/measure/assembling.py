@@ -107,6 +107,13 @@ class _Exported:
         self.headers = tuple(dict.fromkeys(chain.from_iterable(self.by_target.values())))
         self.coming = []
 
+    def forget_replaced(self, now: int) -> None:
+        """Drop the series of a target that is no longer scraped while another of its job is (a pod's old address)."""
+        jobs = {target.job for target in self.by_target if now <= target.until}
+        kept = {target: own for target, own in self.by_target.items() if now <= target.until or target.job not in jobs}
+        if len(kept) < len(self.by_target):
+            self.by_target, self.headers = kept, tuple(dict.fromkeys(chain.from_iterable(kept.values())))
+
 
 def _just_before(tick: int) -> int:
     """When what a round misses is marked as gone: it may have a sample at the very tick, which is of the next round."""
@@ -322,6 +329,8 @@ class Assembler:
             self._since.pop(member, None)
             self._holds_until[member] = NEVER
             return _just_before(tick)
+        if len(self._exported[member].by_target) > 1:
+            self._exported[member].forget_replaced(tick)
         self._since[member], self._holds_until[member] = standing.since, standing.until
         if standing.well:
             self._failed.pop(member, None)

@@ -11,8 +11,8 @@ from collections.abc import Iterable, Mapping
 
 from msgspec import Struct
 
-from meshkit_chaos.measure.selecting import MEMBER
 from meshkit_chaos.measure.targets import ABOUT_SCRAPES, UP
+from meshkit_chaos.promql.label_view import MEMBER
 from meshkit_chaos.promql.series import Labels, label
 
 

@@ -66,6 +66,7 @@ class Connection:
                 selectors=selectors_of(
                     queries, label=external.member_label, members=members, select=selecting(external.select)
                 ),
+                read=tuple(dict.fromkeys(selector for query in queries for selector in query.selectors)),
                 past=max(map(past_of, queries), default=0),
                 metrics=tuple(dict.fromkeys(name for query in queries for name in query.metric_names)),
             )

@@ -22,9 +22,18 @@ from meshkit_chaos.journal.samples import Round
 from meshkit_chaos.measure.assembling import Assembler, ClockMap, Schedule
 from meshkit_chaos.measure.offset import ClockOffset, ClockReading
 from meshkit_chaos.measure.scrape import SCRAPE
-from meshkit_chaos.measure.selecting import common_health_selector, health_selector, pieces, selecting
+from meshkit_chaos.measure.selecting import (
+    common_health_selector,
+    health_selector,
+    members_selector,
+    pieces,
+    selecting,
+    selector_text,
+    sent_matchers,
+)
 from meshkit_chaos.measure.source import Fetched, Introduction, NoAnswer, SourceApi, SourceWindow
-from meshkit_chaos.promql import Labels, label
+from meshkit_chaos.promql import Labels, Selector, label
+from meshkit_chaos.promql.emptiness import blame_matcher
 from meshkit_chaos.scenario.metric_sources import ExternalMetrics
 from meshkit_chaos.slo import Duration
 
@@ -50,6 +59,7 @@ class ExternalQuery:
     """``server``: its address, for the record. ``selectors``: what is fetched besides whether scrapes succeeded.
 
     ``metrics``: the names that indicators read, to be missed where they are not there. ``past``: how far they look back, in ns.
+    ``read``: the indicators' selectors, to name the matcher where one selects nothing.
     """
 
     server: str
@@ -58,6 +68,7 @@ class ExternalQuery:
     selectors: tuple[str, ...]
     metrics: tuple[str, ...]
     past: int = 0
+    read: tuple[Selector, ...] = ()
 
 
 class ExternalSource:
@@ -85,6 +96,7 @@ class ExternalSource:
         self._begun = 0
         self._alone_until = 0
         self._present: set[str] = set()
+        self._matched: set[str] = set()
         self._emitted = 0
         self._slowest_told = 0
         self.trouble = ""
@@ -235,7 +247,7 @@ class ExternalSource:
             return failed
         self._mind_slowness(self._clock.monotonic_ns() - asked)
         self._give(seen, "; ".join(doubts))
-        await self._miss()
+        await self._miss(SourceWindow(start=self._assembler.wanted_from, end=window.end))
         return None
 
     def _mind_slowness(self, took: int) -> None:
@@ -264,6 +276,7 @@ class ExternalSource:
                 if isinstance(answer, NoAnswer):
                     return answer
                 found.append(answer)
+        self._matched.update(text for text, one in zip(selectors, found, strict=True) if one.series)
         for text in dict.fromkeys(text for one in found for text in one.infos):
             self._say(f"it remarks: {text}")
         warnings = tuple(dict.fromkeys(text for one in found for text in one.warnings))
@@ -301,12 +314,13 @@ class ExternalSource:
             error += abs(self._used - (self._clock.wall_ns() - now))
         return error
 
-    async def _miss(self) -> None:
+    async def _miss(self, recent: SourceWindow) -> None:
         """Once there were rounds: say which metrics never came, and what the source has that looks like them."""
         if self._emitted < 2 or "missing" in self._noted:
             return
         self._noted.add("missing")
-        missing = [name for name in self._asked.metrics if name not in self._present]
+        explained = await self._blame_matchers(recent)
+        missing = [name for name in self._asked.metrics if name not in self._present and name not in explained]
         foreign = self._assembler.belonging.foreign if self._assembler is not None else {}
         known = await self._api.metric_names() if missing else ()
         for name in missing:
@@ -315,6 +329,23 @@ class ExternalSource:
             elif name not in known:
                 near = tuple(difflib.get_close_matches(name, known, n=_NEAR_NAMES, cutoff=0.6))
                 self._note(ev.MetricMissing(source=SCRAPE, metric=name, near=near))
+
+    async def _blame_matchers(self, recent: SourceWindow) -> set[str]:
+        """Record which matcher emptied a selector, and return those metrics.
+
+        The server applies the matchers, so the record alone does not show what they excluded.
+        """
+        explained = set()
+        for selector in self._asked.read:
+            sent = Selector(selector.metric, (*self._select, *sent_matchers(selector)))
+            if not (sent.metric and sent.matchers) or selector_text(selector, self._select) in self._matched:
+                continue
+            everything = members_selector(sent.metric, self._asked.external.member_label, self._asked.members)
+            found = await self._api.raw(everything, recent)
+            if isinstance(found, Fetched) and (blamed := blame_matcher(sent, [one.labels for one in found.series])):
+                self._note(ev.MetricMissing(source=SCRAPE, metric=sent.metric, near=(), matcher=blamed))
+                explained.add(sent.metric)
+        return explained
 
     def _say(self, text: str) -> None:
         """Record something, once."""

@@ -12,8 +12,8 @@ from typing import Final
 
 from meshkit_chaos.measure.source import SourceWindow
 from meshkit_chaos.promql import Matcher, PromQLError, Query, Selector, parse, range_windows, reach_ns
+from meshkit_chaos.promql.label_view import RECORDED_LABELS
 
-MEMBER: Final = "member"
 _HEALTH: Final = '__name__=~"up|scrape_duration_seconds"'
 _PLAIN: Final = re.compile(r"[a-zA-Z_:][a-zA-Z0-9_:]*")
 """A name that every version of Prometheus reads without quotes."""
@@ -44,7 +44,7 @@ def selectors_of(
 
 def selector_text(selector: Selector, select: tuple[Matcher, ...] = ()) -> str:
     """A selector as the source is asked for it; empty where it would be asked for everything."""
-    matchers = [matcher for matcher in selector.matchers if matcher.name != MEMBER and not _names_metric(matcher, selector)]
+    matchers = sent_matchers(selector)
     if not matchers and not selector.metric:
         return ""
     named = _PLAIN.fullmatch(selector.metric) is not None or not selector.metric
@@ -52,6 +52,16 @@ def selector_text(selector: Selector, select: tuple[Matcher, ...] = ()) -> str:
     inside += dict.fromkeys(map(_matcher_text, (*matchers, *select)))
     before = selector.metric if named else ""
     return f"{before}{{{_joined(inside)}}}" if inside else before
+
+
+def sent_matchers(selector: Selector) -> tuple[Matcher, ...]:
+    """The matchers that the source applies."""
+    return tuple(one for one in selector.matchers if one.name not in RECORDED_LABELS and not _names_metric(one, selector))
+
+
+def members_selector(metric: str, label: str, members: Mapping[str, str]) -> str:
+    """All series of a metric that bear a member's name."""
+    return f"{{{_joined([f'__name__={quoted(metric)}', _any_member(label, members)])}}}"
 
 
 def _joined(matchers: Iterable[str]) -> str:

@@ -2,7 +2,8 @@
 
 Takes rows of samples in the order of their instants; tells of each member whether its metrics can be had, and since when the
 values are that are in use. A target is known by the labels of its ``up``. Of several with one member's name, only those count
-whose job has the metrics that are read: another exporter on the same host says nothing of the mesh. Members without a target of
+whose job has the metrics that are read: another exporter on the same host says nothing of the mesh, nor does a
+namesake whose series no query selects. Members without a target of
 their own (several behind one, told apart by a label of their series) are what their common one is.
 """
 
@@ -11,6 +12,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
+from functools import reduce
 from typing import Final
 
 from msgspec import Struct
@@ -43,9 +45,10 @@ class Standing:
 
 @dataclass(slots=True, eq=False, kw_only=True)
 class ScrapeTarget(Standing):
-    """``ended``: when its last scrape was over."""
+    """``ended``: when its last scrape was over. ``labels``: those of its ``up``, without the name."""
 
     job: str
+    labels: frozenset[tuple[str, str]]
     ended: int = 0
 
 
@@ -69,6 +72,8 @@ class Targets:
         self._sights: dict[tuple[str, Header], ScrapeColumns] = {}
         self._counted: dict[str, Sequence[ScrapeTarget]] = {}
         self._jobs: set[str] = set()
+        self._series: dict[str, list[Labels]] = {}
+        self._suppliers: set[ScrapeTarget] = set()
         self._has_ups = False
         self.spacings: deque[int] = deque(maxlen=30)
         self._places: set[tuple[str, str]] = set()
@@ -79,6 +84,7 @@ class Targets:
             self._has_ups = True
         if name not in ABOUT_SCRAPES:
             self._counted.clear()
+            self._series.setdefault(label(labels, "member"), []).append(labels)
             self._jobs.add(label(labels, "job"))
             self._places.add((label(labels, "job"), label(labels, "instance")))
 
@@ -99,7 +105,7 @@ class Targets:
             known = self._known[member]
             ups = header.places(UP)
             whole = [header.labels[place] for place in ups]
-            targets = tuple(known.setdefault(labels, ScrapeTarget(job=label(labels, "job"))) for labels in whole)
+            targets = tuple(known.setdefault(labels, _target(labels)) for labels in whole)
             sight = self._sights[member, header] = ScrapeColumns(
                 targets, tuple(zip(ups, targets, strict=True)), header.places(TOOK)
             )
@@ -132,6 +138,10 @@ class Targets:
         if member not in self._counted:
             own = tuple((self._known[member] or self._known[COMMON]).values())
             self._counted[member] = [target for target in own if target.job in self._jobs] or own
+            if len(own) > 1:
+                series = self._series.get(member, ())
+                unknown = (target for target in own if target not in self._suppliers)
+                self._suppliers |= {target for target in unknown if any(map(target.labels.issubset, series))}
         return self._counted[member]
 
     def complete_with(self, scraped: Collection[ScrapeTarget]) -> bool:
@@ -140,11 +150,15 @@ class Targets:
 
     def standing(self, member: str, now: int) -> Standing | None:
         """At an instant, by the scrapes before it; None where it has no recent one. Good until the next scrape."""
-        found: Standing | None = None
-        for target in self._counted.get(member) or self._counting(member):
-            if now <= target.until:
-                found = target if found is None else _together(found, target)
-        return found
+        recent = [target for target in self._counted.get(member) or self._counting(member) if now <= target.until]
+        if len(recent) <= 1:
+            return recent[0] if recent else None
+        counted: Sequence[Standing] = [target for target in recent if target in self._suppliers] or recent
+        return reduce(_together, counted)
+
+
+def _target(up: Labels) -> ScrapeTarget:
+    return ScrapeTarget(job=label(up, "job"), labels=frozenset(pair for pair in up if pair[0] != "__name__"))
 
 
 def _together(one: Standing, other: Standing) -> Standing:

@@ -5,11 +5,12 @@ from __future__ import annotations
 import math
 from collections import defaultdict
 from collections.abc import Callable, Iterable
+from decimal import Decimal
 from typing import Final
 
 from meshkit_chaos.promql.arithmetic import compensated_sum, largest, mean, quantile, smallest, variance
 from meshkit_chaos.promql.errors import EvaluationError
-from meshkit_chaos.promql.labels import only, without
+from meshkit_chaos.promql.labels import only, replaced, without
 from meshkit_chaos.promql.series import Labels
 from meshkit_chaos.promql.syntax import Aggregation
 from meshkit_chaos.promql.value import Sample
@@ -41,6 +42,20 @@ def aggregate(node: Aggregation, samples: Iterable[Sample], parameter: float | N
         return [Sample(labels, quantile(q, (one.value for one in members))) for labels, members in groups.items()]
     reduce = REDUCE[node.op]
     return [Sample(labels, reduce([one.value for one in members])) for labels, members in groups.items()]
+
+
+def count_values(node: Aggregation, samples: Iterable[Sample], name: str) -> list[Sample]:
+    """Count the samples that have each value, and put the value into the label ``name``."""
+    labels = (*node.labels, name) if node.by else node.labels
+    counting = Aggregation("count", node.body, node.by, labels, None)
+    return aggregate(counting, (Sample(replaced(one.labels, name, _decimal(one.value)), 1.0) for one in samples), None)
+
+
+def _decimal(value: float) -> str:
+    """Format a number as Prometheus does in labels: the shortest form without an exponent."""
+    if math.isfinite(value):
+        return format(Decimal(repr(value)).normalize(), "f")
+    return "NaN" if math.isnan(value) else "+Inf" if value > 0 else "-Inf"
 
 
 def _group(node: Aggregation, labels: Labels) -> Labels:

@@ -136,8 +136,8 @@ def _filtered(op: str, limit: float) -> ValueRange:
 
 
 def _aggregation(node: Aggregation) -> tuple[ValueRange, str] | None:
-    if node.op == "count":
-        return ValueRange(1, math.inf), "count() gives at least 1, or nothing where nothing is left to count"
+    if node.op in {"count", "count_values"}:
+        return ValueRange(1, math.inf), f"{node.op}() gives at least 1, or nothing where nothing is left to count"
     if node.op == "group":
         return ValueRange(1, 1, points=frozenset({1.0})), "group() gives 1 or nothing"
     found = _reach(node.body)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from meshkit_chaos.promql.settings import EvaluationSettings
-from meshkit_chaos.promql.subset import RANGE_FUNCTIONS
 from meshkit_chaos.promql.syntax import (
     COMPARISONS,
     SET_OPERATORS,
@@ -17,6 +16,7 @@ from meshkit_chaos.promql.syntax import (
     Subquery,
     children,
     kind_of,
+    operand,
     walk,
 )
 
@@ -96,7 +96,7 @@ def _single(node: Node) -> bool:
         case Call(function="absent" | "absent_over_time" | "vector"):
             return True
         case Call():
-            return _single(node.args[-1] if node.function in {*RANGE_FUNCTIONS, "histogram_quantile"} else node.args[0])
+            return _single(operand(node))
         case _:
             return False
 
@@ -128,7 +128,7 @@ def _labels(node: Node) -> frozenset[str] | None:
             inner = _labels(node.args[1])
             return None if inner is None else inner - {"le"}
         case Call() if node.args and node.function not in {"absent", "absent_over_time"}:
-            return _labels(node.args[-1] if node.function in RANGE_FUNCTIONS else node.args[0])
+            return _labels(operand(node))
         case Binary():
             return _binary_labels(node)
         case _:
@@ -141,6 +141,8 @@ def _target(node: Call) -> frozenset[str]:
 
 def _aggregated_labels(node: Aggregation) -> frozenset[str] | None:
     inner = _labels(node.body)
+    if node.op == "count_values":
+        return None
     if node.op in {"topk", "bottomk"}:
         return inner
     if node.by:

@@ -19,5 +19,13 @@ class UnsupportedPromQL(PromQLError):
         self.hint = hint
 
 
+class GrafanaVariableError(PromQLError):
+    """The text still contains a dashboard variable, which only Grafana would have replaced."""
+
+    def __init__(self, variable: str, hint: str) -> None:
+        super().__init__(f"{variable} is an unfilled Grafana variable; {hint}")
+        self.variable = variable
+
+
 class EvaluationError(ValueError):
     """The query cannot be evaluated over this data (ambiguous matching, duplicate results). Never a value, never a pass."""

@@ -2,7 +2,7 @@
 
 Takes a ``Query``, a ``Storage`` and an instant (integer nanoseconds on the storage's time line); gives a ``Scalar`` or
 ``Vector``. Refuses ambiguous matching, duplicate results and work beyond a bound with an ``EvaluationError``. Times become
-seconds only where PromQL shows them (``time()``, ``timestamp()``, rates).
+Unix time only where PromQL shows them (``time()``, ``timestamp()``, the steps of a subquery).
 
 Prometheus evaluates each expression over all its steps before what is around it. So do not join what it would not: range
 functions and the unary minus refuse two series that become alike even at different steps of a subquery (``origins``); since
@@ -13,22 +13,25 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable
-from typing import Final
+from functools import partial
+from typing import Final, Protocol
 
-from meshkit_chaos.promql.aggregate import aggregate
+from meshkit_chaos.promql.aggregate import aggregate, count_values
 from meshkit_chaos.promql.arithmetic import MATHS, quantile
+from meshkit_chaos.promql.dates import date_field
 from meshkit_chaos.promql.errors import EvaluationError
 from meshkit_chaos.promql.functions import VECTOR_FUNCTIONS, absent, label_join, label_replace
 from meshkit_chaos.promql.histogram import histogram_quantile
 from meshkit_chaos.promql.inputs import Export, Inputs, valueless
+from meshkit_chaos.promql.label_view import AS_STORED, LabelView
 from meshkit_chaos.promql.labels import distinct, without_name
 from meshkit_chaos.promql.matching import scalar_operation, set_operation, vector_operation, with_scalar
 from meshkit_chaos.promql.origins import Origins, origin_of
-from meshkit_chaos.promql.rates import RATES
+from meshkit_chaos.promql.rates import RATES, predict_linear
 from meshkit_chaos.promql.selection import Selection, latest, window
-from meshkit_chaos.promql.series import Labels, Storage
+from meshkit_chaos.promql.series import Labels, SeriesLike, Storage
 from meshkit_chaos.promql.settings import EvaluationSettings
-from meshkit_chaos.promql.subset import MATHS_FUNCTIONS, RANGE_FUNCTIONS
+from meshkit_chaos.promql.subset import DATE_FUNCTIONS, MATHS_FUNCTIONS, RANGE_FUNCTIONS
 from meshkit_chaos.promql.syntax import (
     SET_OPERATORS,
     Aggregation,
@@ -42,15 +45,31 @@ from meshkit_chaos.promql.syntax import (
     Subquery,
     Text,
     kind_of,
+    operand,
     walk,
 )
 from meshkit_chaos.promql.value import NoData, Sample, Scalar, Vector, show, single
 from meshkit_chaos.promql.window import OVER_TIME, Window
 
-_SECOND: Final = 10**9
 _MOST_SAMPLES: Final = 5_000_000
 _MOST_STEPS: Final = 11_000
 _DEFAULT: Final = EvaluationSettings()
+
+
+class Corrections(Protocol):
+    """Supplies an evaluation with what the record shows and PromQL ignores."""
+
+    def window(self, function: str, series: SeriesLike, window: Window) -> Window:
+        """The samples that a range function should use."""
+        ...
+
+    def was_zero(self, series: SeriesLike, then_ns: int, now_ns: int) -> bool:
+        """Whether a series that an offset does not find is a counter that has been created since."""
+        ...
+
+    def above(self, bound: float) -> float:
+        """The value of a quantile that lies above the highest finite bucket."""
+        ...
 
 
 def evaluate(query: Query, storage: Storage, at_ns: int, settings: EvaluationSettings = _DEFAULT) -> Scalar | Vector:
@@ -61,11 +80,12 @@ def evaluate(query: Query, storage: Storage, at_ns: int, settings: EvaluationSet
 class Evaluator:
     """A query made ready to be evaluated at many instants: it remembers which series its selectors mean."""
 
-    def __init__(self, query: Query, settings: EvaluationSettings = _DEFAULT) -> None:
+    def __init__(self, query: Query, settings: EvaluationSettings = _DEFAULT, view: LabelView = AS_STORED) -> None:
         self.query = query
         self.settings = settings
-        self.inputs = Inputs(query)
-        self._selections = {selector: Selection(selector) for selector in query.selectors}
+        self.view = view
+        self.inputs = Inputs(query, view)
+        self.selections = {selector: Selection(selector, view) for selector in query.selectors}
         self._valueless = valueless(query)
         self._timeless = not any(map(_reads_time, walk(query.root)))
         self._last: tuple[object, float | NoData] | None = None
@@ -74,23 +94,31 @@ class Evaluator:
         """The query's value at one instant. Raises EvaluationError."""
         return self._evaluated(storage, at_ns)[0]
 
-    def number(self, storage: Storage, at_ns: int, *, skip_nan: bool = False) -> float | NoData:
+    def part(self, node: Node, storage: Storage, at_ns: int, corrections: Corrections | None = None) -> list[Sample]:
+        """The value of a vector expression that uses the query's selectors. Raises EvaluationError."""
+        return _Evaluation(storage, self.settings, self.selections, self._valueless, corrections).vector(node, at_ns)
+
+    def number(
+        self, storage: Storage, at_ns: int, *, skip_nan: bool = False, corrections: Corrections | None = None
+    ) -> float | NoData:
         """The one finite number that an indicator needs, or why there is none.
 
         There is none where anything on the way to it was not a number, although ``min``, ``max``, ``topk`` and comparisons
         skip that: one bad member must not hide behind the others. ``skip_nan``: the author wants it skipped.
         """
-        if not self._timeless:
-            return self._number(storage, at_ns, skip_nan=skip_nan)
+        if not self._timeless or corrections is not None:
+            return self._number(storage, at_ns, skip_nan=skip_nan, corrections=corrections)
         # Who leads and who is up seldom changes from one round to the next, and the same values give the same number.
-        read = (skip_nan, [selection.newest(storage, at_ns, self.settings) for selection in self._selections.values()])
+        read = (skip_nan, [selection.newest(storage, at_ns, self.settings) for selection in self.selections.values()])
         if self._last is None or self._last[0] != read:
             self._last = (read, self._number(storage, at_ns, skip_nan=skip_nan))
         return self._last[1]
 
-    def _number(self, storage: Storage, at_ns: int, *, skip_nan: bool) -> float | NoData:
+    def _number(
+        self, storage: Storage, at_ns: int, *, skip_nan: bool, corrections: Corrections | None = None
+    ) -> float | NoData:
         try:
-            value, nan = self._evaluated(storage, at_ns)
+            value, nan = self._evaluated(storage, at_ns, corrections)
         except EvaluationError as error:
             return NoData(f"the query cannot be evaluated: {error}")
         found = single(value, text=self.query.text)
@@ -100,9 +128,9 @@ class Evaluator:
         """Which member exports which of the query's metrics at one instant."""
         return self.inputs.exported(storage, at_ns, self.settings)
 
-    def _evaluated(self, storage: Storage, at_ns: int) -> tuple[Scalar | Vector, str]:
+    def _evaluated(self, storage: Storage, at_ns: int, corrections: Corrections | None = None) -> tuple[Scalar | Vector, str]:
         """The value, and where on the way to it the first thing was that is not a number."""
-        one = _Evaluation(storage, self.settings, self._selections, self._valueless)
+        one = _Evaluation(storage, self.settings, self.selections, self._valueless, corrections)
         if self.query.kind == "scalar":
             return Scalar(one.number(self.query.root, at_ns)), one.nan
         return Vector(tuple(one.vector(self.query.root, at_ns))), one.nan
@@ -117,8 +145,14 @@ class _Evaluation:
     """One evaluation. Methods take a node and the instant it is seen at (subqueries and offsets move it)."""
 
     def __init__(
-        self, storage: Storage, settings: EvaluationSettings, selections: dict[Selector, Selection], valueless: frozenset[int]
+        self,
+        storage: Storage,
+        settings: EvaluationSettings,
+        selections: dict[Selector, Selection],
+        valueless: frozenset[int],
+        corrections: Corrections | None,
     ) -> None:
+        self._corrections = corrections
         self._storage = storage
         self._settings = settings
         self._selections = selections
@@ -153,7 +187,7 @@ class _Evaluation:
             case Binary():
                 return scalar_operation(node.op, self.number(node.left, at_ns), self.number(node.right, at_ns))
             case Call(function="time"):
-                return at_ns / _SECOND
+                return self._settings.unix_seconds(at_ns)
             case Call(function="scalar"):
                 found = self.vector(node.args[0], at_ns)
                 return found[0].value if len(found) == 1 else math.nan
@@ -172,12 +206,14 @@ class _Evaluation:
     def _vector(self, node: Node, at_ns: int) -> list[Sample]:
         match node:
             case Selector():
-                return [Sample(labels, value) for labels, _, value in self._instant(node, at_ns)]
+                return self._selected(node, at_ns)
             case Negation():
                 negated = ((labels, -value) for labels, value in self.vector(node.body, at_ns))
                 return self._nameless(node, negated, "the unary minus")
             case Binary():
                 return distinct(self._binary(node, at_ns), f"the operator '{node.op}'")
+            case Aggregation(parameter=Text(value=name)):
+                return count_values(node, self.vector(node.body, at_ns), name)
             case Aggregation():
                 parameter = None if node.parameter is None else self.number(node.parameter, at_ns)
                 return aggregate(node, self.vector(node.body, at_ns), parameter)
@@ -196,6 +232,13 @@ class _Evaluation:
             self._origins.refuse_second(node, labels, source, what)
             out.append(Sample(labels, value))
         return out
+
+    def _selected(self, selector: Selector, at_ns: int) -> list[Sample]:
+        samples = [Sample(labels, value) for labels, _, value in self._instant(selector, at_ns)]
+        if selector.offset_ns and self._corrections is not None and id(selector) not in self._valueless:
+            then, series = at_ns - selector.offset_ns, self._selections[selector].of(self._storage)
+            samples += [Sample(labels, 0.0) for labels, one in series if self._corrections.was_zero(one, then, at_ns)]
+        return samples
 
     def _instant(self, selector: Selector, at_ns: int) -> list[tuple[Labels, int, float]]:
         series = self._selections[selector].of(self._storage)
@@ -228,10 +271,11 @@ class _Evaluation:
                 texts = [arg.value for arg in node.args[1:] if isinstance(arg, Text)]
                 return self._relabelled(node, self.vector(node.args[0], at_ns), texts)
             case "histogram_quantile":
-                return histogram_quantile(self.number(node.args[0], at_ns), self.vector(node.args[1], at_ns))
+                above = float if self._corrections is None else self._corrections.above
+                return histogram_quantile(self.number(node.args[0], at_ns), self.vector(node.args[1], at_ns), above=above)
         samples = self.vector(node.args[0], at_ns)
-        if node.function in MATHS_FUNCTIONS:
-            change = MATHS[node.function]
+        if node.function in MATHS_FUNCTIONS or node.function in DATE_FUNCTIONS:
+            change = MATHS.get(node.function) or partial(date_field, node.function)
             return [Sample(without_name(labels), change(value)) for labels, value in samples]
         numbers = [self.number(arg, at_ns) for arg in node.args[1:]]
         return VECTOR_FUNCTIONS[node.function](samples, numbers)
@@ -247,13 +291,14 @@ class _Evaluation:
 
     def _timestamps(self, node: Node, at_ns: int) -> list[Sample]:
         """Of a selector, when its samples were taken; of any other expression, when it is evaluated."""
+        seconds = self._settings.unix_seconds
         if isinstance(node, Selector):
-            return [Sample(without_name(labels), time / _SECOND) for labels, time, _ in self._instant(node, at_ns)]
-        return [Sample(without_name(labels), at_ns / _SECOND) for labels, _ in self.vector(node, at_ns)]
+            return [Sample(without_name(labels), seconds(time)) for labels, time, _ in self._instant(node, at_ns)]
+        return [Sample(without_name(labels), seconds(at_ns)) for labels, _ in self.vector(node, at_ns)]
 
     def _over_range(self, node: Call, at_ns: int) -> list[Sample]:
-        windows = self._windows(node.args[-1], at_ns)
         name = node.function
+        windows = self._windows(name, operand(node), at_ns)
         if name == "absent_over_time":
             return absent(node.args[-1], present=bool(windows))
         if name == "last_over_time":  # the one range function that keeps the metric's name
@@ -268,10 +313,14 @@ class _Evaluation:
             return [(one.labels, quantile(q, one.values)) for one in windows]
         if name in OVER_TIME:
             return [(one.labels, OVER_TIME[name](one.values)) for one in windows]
-        rates = ((one.labels, RATES[name](one, self._settings)) for one in windows)
+        if name == "predict_linear":
+            ahead = self.number(node.args[1], at_ns)
+            rates = ((one.labels, predict_linear(one, at_ns, ahead)) for one in windows)
+        else:
+            rates = ((one.labels, RATES[name](one, self._settings)) for one in windows)
         return [(labels, value) for labels, value in rates if value is not None]
 
-    def _windows(self, node: Node, at_ns: int) -> list[Window]:
+    def _windows(self, function: str, node: Node, at_ns: int) -> list[Window]:
         if isinstance(node, Subquery):
             return self._steps(node, at_ns)
         assert isinstance(node, Selector), node
@@ -284,23 +333,24 @@ class _Evaluation:
                 self._spend(len(found.times))
                 if not self.nan and id(node) not in self._valueless and any(map(math.isnan, found.values)):
                     self._note_nan(node, labels)
-                out.append(found)
+                out.append(found if self._corrections is None else self._corrections.window(function, series, found))
         return out
 
     def _steps(self, node: Subquery, at_ns: int) -> list[Window]:
-        """Evaluate the body at every multiple of the step inside the range: steps are aligned to time, not to the query."""
+        """Evaluate the body at every multiple of the step inside the range: steps are aligned to Unix time."""
         step = node.step_ns or self._settings.subquery_step_ns
         end = at_ns - node.offset_ns
         start = end - node.range_ns
         if node.range_ns // step > _MOST_STEPS:
             raise EvaluationError(f"a subquery has {node.range_ns // step:,} steps, expected at most {_MOST_STEPS:,}")
-        first = -(-start // step) * step
+        epoch = self._settings.epoch_ns
+        first = start + -(start + epoch) % step
         if first == start and not self._settings.closed:
             first += step
         for time in range(self._next_step.get(id(node), first), first, step):
             self.vector(node.body, time)  # between two ranges of this subquery: in none, but the server refuses what is wrong
             self._spend(1)
-        self._next_step[id(node)] = end // step * step + step
+        self._next_step[id(node)] = end - (end + epoch) % step + step
         found: dict[Labels, Window] = {}
         for time in range(first, end + 1, step):
             samples = self.vector(node.body, time)

@@ -33,6 +33,8 @@ def _clamp(samples: Sequence[Sample], numbers: _Numbers) -> list[Sample]:
 
 VECTOR_FUNCTIONS: Final[dict[str, Callable[[Sequence[Sample], _Numbers], list[Sample]]]] = {
     "round": _round,
+    "sort": lambda samples, _: list(samples),  # no verdict depends on the order of a result
+    "sort_desc": lambda samples, _: list(samples),
     "clamp": _clamp,
     "clamp_min": lambda samples, numbers: _each(samples, lambda value: maximum(numbers[0], value)),
     "clamp_max": lambda samples, numbers: _each(samples, lambda value: minimum(numbers[0], value)),

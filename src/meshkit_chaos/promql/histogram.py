@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 import re
 from collections import defaultdict
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import Final
 
 from meshkit_chaos.promql.arithmetic import divide
@@ -20,17 +20,20 @@ Buckets = list[tuple[float, float]]
 """Upper bound and cumulative count, by rising bound."""
 
 
-def histogram_quantile(q: float, samples: Iterable[Sample]) -> list[Sample]:
-    """One quantile for each set of buckets. Samples without a numeric ``le`` are not buckets and are left out."""
+def histogram_quantile(q: float, samples: Iterable[Sample], *, above: Callable[[float], float] = float) -> list[Sample]:
+    """One quantile for each set of buckets. Samples without a numeric ``le`` are not buckets and are left out.
+
+    ``above`` maps the highest finite bound to the result for a quantile in the ``+Inf`` bucket. Prometheus returns the bound.
+    """
     found: dict[Labels, Buckets] = defaultdict(list)
     for sample in samples:
         bound = label(sample.labels, "le")
         if _BOUND.fullmatch(bound):
             found[without(sample.labels, ("le",))].append((float(bound), sample.value))
-    return [Sample(labels, bucket_quantile(q, buckets)) for labels, buckets in found.items()]
+    return [Sample(labels, bucket_quantile(q, buckets, above=above)) for labels, buckets in found.items()]
 
 
-def bucket_quantile(q: float, buckets: Buckets) -> float:
+def bucket_quantile(q: float, buckets: Buckets, *, above: Callable[[float], float] = float) -> float:
     """Interpolate linearly in the bucket that holds the rank; the lowest bucket starts at 0.
 
     NaN without a ``+Inf`` bucket, without observations, or with fewer than two buckets. A NaN count gives NaN as well, where
@@ -49,7 +52,7 @@ def bucket_quantile(q: float, buckets: Buckets) -> float:
     rank = q * total
     at = next((i for i, (_, count) in enumerate(merged[:-1]) if count >= rank), len(merged) - 1)
     if at == len(merged) - 1:
-        return merged[-2][0]
+        return above(merged[-2][0])
     end, count = merged[at]
     if at == 0:
         return end if end <= 0 else end * divide(rank, count)

@@ -14,6 +14,7 @@ from functools import partial
 from typing import Final
 
 from meshkit_chaos.promql.changes import UntilChanged
+from meshkit_chaos.promql.label_view import AS_STORED, LabelView
 from meshkit_chaos.promql.selection import Selection, latest
 from meshkit_chaos.promql.series import Storage, label
 from meshkit_chaos.promql.settings import EvaluationSettings
@@ -23,7 +24,7 @@ Export = tuple[str, str]
 """A metric, and the member that exports it."""
 
 _OF_COUNTERS: Final = frozenset({"rate", "increase", "irate", "resets"})
-_COUNTER_ENDINGS: Final = ("_total", "_count", "_sum", "_bucket")
+COUNTER_ENDINGS: Final = ("_total", "_count", "_sum", "_bucket")
 _COUNT_THEIRS: Final = frozenset({"absent", "absent_over_time"})
 _VALUELESS_CALLS: Final = frozenset({"absent", "absent_over_time", "count_over_time", "present_over_time", "timestamp"})
 _VALUELESS_AGGREGATIONS: Final = frozenset({"count", "group"})
@@ -35,13 +36,13 @@ class Inputs:
     Counters are often created with their first event: a process that was started anew may rightly have none.
     """
 
-    def __init__(self, query: Query) -> None:
+    def __init__(self, query: Query, view: LabelView = AS_STORED) -> None:
         needed = dict.fromkeys(_needed(query.root))
         self._metrics = tuple(sorted({selector.metric for selector in needed if selector.metric}))
         self._exports = [UntilChanged(metric, partial(_exports, metric)) for metric in self._metrics]
-        self._nameless = tuple((_shown(selector), Selection(selector)) for selector in needed if not selector.metric)
+        self._nameless = tuple((str(selector), Selection(selector, view)) for selector in needed if not selector.metric)
         rated = {selector.metric for selector in _counters(query.root)}
-        self.counters = frozenset(name for name in self._metrics if name in rated or name.endswith(_COUNTER_ENDINGS))
+        self.counters = frozenset(name for name in self._metrics if name in rated or name.endswith(COUNTER_ENDINGS))
 
     def exported(self, storage: Storage, at_ns: int, settings: EvaluationSettings) -> frozenset[Export]:
         """Who exports what at an instant. A metric counts with any labels: those of a member's may come and go."""
@@ -49,7 +50,7 @@ class Inputs:
         for exports in self._exports:
             found |= exports.at(storage, at_ns, settings)
         for shown, selection in self._nameless:
-            live = (labels for labels, series in selection.of(storage) if latest(series, at_ns, settings) is not None)
+            live = (series.labels for _, series in selection.of(storage) if latest(series, at_ns, settings) is not None)
             found |= {(shown, member) for labels in live if (member := label(labels, "member"))}
         return frozenset(found)
 
@@ -130,7 +131,3 @@ def _counters(node: Node) -> Iterator[Selector]:
         yield from (arg for arg in node.args if isinstance(arg, Selector))
     for child in children(node):
         yield from _counters(child)
-
-
-def _shown(selector: Selector) -> str:
-    return f"{{{', '.join(map(str, selector.matchers))}}}"

@@ -15,10 +15,11 @@ from typing import Any, Final, cast
 
 import promql_parser as library
 
-from meshkit_chaos.promql.errors import PromQLError, UnsupportedPromQL
+from meshkit_chaos.promql.errors import GrafanaVariableError, PromQLError, UnsupportedPromQL
+from meshkit_chaos.promql.grafana import grafana_variables, replacement_hint
 from meshkit_chaos.promql.pattern import Pattern, PatternError
 from meshkit_chaos.promql.scan import prepare
-from meshkit_chaos.promql.subset import AGGREGATIONS, FUNCTIONS, aggregation_hint, function_hint, operator_hint
+from meshkit_chaos.promql.subset import AGGREGATIONS, DATE_FUNCTIONS, FUNCTIONS, aggregation_hint, function_hint, operator_hint
 from meshkit_chaos.promql.syntax import (
     ARITHMETIC,
     COMPARISONS,
@@ -58,6 +59,16 @@ _MATCH_OPS: Final[dict[str, MatchOp]] = {"Equal": "=", "NotEqual": "!=", "Re": "
 @lru_cache(maxsize=1024)  # lint, plan, engine and judge each ask for the same few
 def parse(text: str) -> Query:
     """Read a query of the subset. Raises PromQLError or UnsupportedPromQL."""
+    try:
+        return _parsed(text)
+    except PromQLError as problem:
+        # A variable in a string is valid PromQL and rarely the cause, unless it breaks a regular expression.
+        if variables := grafana_variables(text, in_strings=False) or grafana_variables(text, in_strings="RE2" in str(problem)):
+            raise GrafanaVariableError(variables[0], replacement_hint(variables[0])) from problem
+        raise
+
+
+def _parsed(text: str) -> Query:
     prepared = prepare(text)
     try:
         tree = library.parse(prepared)
@@ -174,12 +185,14 @@ def _binary(tree: Any) -> Binary:
 def _aggregation(tree: Any) -> Aggregation:
     op = str(tree.op)
     if op not in AGGREGATIONS:
-        raise UnsupportedPromQL(f"the aggregation {op}()", aggregation_hint(op))
+        raise UnsupportedPromQL(f"the aggregation {op}()", aggregation_hint())
     by, labels = True, ()
     if tree.modifier is not None:
         by = tree.modifier.type == library.AggModifierType.By
         labels = tuple(tree.modifier.labels)
     parameter = None if tree.param is None else _node(tree.param)
+    if isinstance(parameter, Text):
+        _check_labels(op, parameter.value)
     return Aggregation(op, _node(tree.expr), by, labels, parameter)
 
 
@@ -188,6 +201,8 @@ def _call(tree: Any) -> Call:
     if name not in FUNCTIONS:
         raise UnsupportedPromQL(f"the function {name}()", function_hint(name))
     call = Call(name, tuple(_node(arg) for arg in tree.args))
+    if name in DATE_FUNCTIONS and not call.args:
+        return Call(name, (Call("vector", (Call("time", ()),)),))
     if name == "label_join":
         _, target, _, *sources = _texts(call)
         _check_labels(name, target, *sources)

@@ -1,4 +1,4 @@
-"""Change over time: rate, increase, delta, irate, idelta, deriv.
+"""Change over time: rate, increase, delta, irate, idelta, deriv, predict_linear.
 
 Each takes a window and gives a number per second (increase, delta, idelta: per range), or None where there are too few samples.
 Extrapolation is that of Prometheus: towards the range's ends where samples lie close to them (1.1 of their mean spacing), by
@@ -70,18 +70,30 @@ def _idelta(window: Window, _: EvaluationSettings) -> float | None:
 
 
 def _deriv(window: Window, _: EvaluationSettings) -> float | None:
-    """Slope of the least-squares line. Times are taken from the first sample, to keep their squares exact."""
-    values = window.values
-    if len(values) < 2:
+    # Times are taken from the first sample, to keep their squares exact.
+    return _regression(window, window.times[0])[0] if len(window.values) > 1 else None
+
+
+def predict_linear(window: Window, at_ns: int, seconds: float) -> float | None:
+    """The value of the least-squares line ``seconds`` after the evaluation time."""
+    if len(window.values) < 2:
         return None
+    slope, intercept = _regression(window, at_ns)
+    return slope * seconds + intercept
+
+
+def _regression(window: Window, origin_ns: int) -> tuple[float, float]:
+    """The slope of the least-squares line, and its value at ``origin_ns``."""
+    values = window.values
     if all(value == values[0] for value in values):
-        return math.nan if math.isinf(values[0]) else 0.0
-    xs = [(time - window.times[0]) / _SECOND for time in window.times]
+        return (math.nan, math.nan) if math.isinf(values[0]) else (0.0, values[0])
+    xs = [(time - origin_ns) / _SECOND for time in window.times]
     sum_x, sum_y = compensated_sum(xs), compensated_sum(values)
     sum_xy = compensated_sum([x * y for x, y in zip(xs, values, strict=True)])
     sum_xx = compensated_sum([x * x for x in xs])
     count = float(len(xs))
-    return divide(sum_xy - sum_x * sum_y / count, sum_xx - sum_x * sum_x / count)
+    slope = divide(sum_xy - sum_x * sum_y / count, sum_xx - sum_x * sum_x / count)
+    return slope, sum_y / count - slope * sum_x / count
 
 
 RATES: Final[dict[str, Callable[[Window, EvaluationSettings], float | None]]] = {

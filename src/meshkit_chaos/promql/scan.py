@@ -15,7 +15,7 @@ LONGEST: Final = 10_000
 DEEPEST: Final = 40
 _MOST_OPERATORS: Final = 100
 
-_PIECE: Final = re.compile(
+PIECE: Final = re.compile(
     r"""(?P<comment>\#[^\n]*)
       | (?P<string>"(?:[^"\\\n]|\\.)*" | '(?:[^'\\\n]|\\.)*')
       | (?P<raw>`[^`]*`)
@@ -36,7 +36,7 @@ def prepare(text: str) -> str:
         raise PromQLError(f"the query has {len(text)} characters; expected at most {LONGEST:,}")
     out: list[str] = []
     depth = braces = operators = 0
-    for piece in _PIECE.finditer(text):
+    for piece in PIECE.finditer(text):
         what, found = piece.lastgroup, piece[0]
         depth += (what == "open") - (what == "close")
         braces += (found == "{") - (found == "}") if what in {"open", "close"} else 0

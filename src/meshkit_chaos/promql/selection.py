@@ -8,7 +8,8 @@ from bisect import bisect_right
 from collections.abc import Callable, Sequence
 
 from meshkit_chaos.promql.changes import UntilChanged
-from meshkit_chaos.promql.series import Labels, SeriesLike, Storage, is_stale, label
+from meshkit_chaos.promql.label_view import AS_STORED, LabelView
+from meshkit_chaos.promql.series import Labels, SeriesLike, Storage, is_stale
 from meshkit_chaos.promql.settings import EvaluationSettings
 from meshkit_chaos.promql.syntax import Selector
 from meshkit_chaos.promql.window import Window
@@ -18,10 +19,13 @@ class Selection:
     """Which series a selector means. Remembers its answer by label set, for storages whose series grow from round to round.
 
     A tuple cannot change, so for the same tuple the whole answer is remembered. ``only``: a further condition.
+    Label sets are returned as ``view`` shows them; the stored labels are those of the series itself.
     """
 
-    def __init__(self, selector: Selector, *, only: Callable[[Labels], bool] = lambda _: True) -> None:
-        self._selector, self._only = selector, only
+    def __init__(
+        self, selector: Selector, view: LabelView = AS_STORED, *, only: Callable[[Labels], bool] = lambda _: True
+    ) -> None:
+        self._selector, self._view, self._only = selector, view, only
         self._known: dict[Labels, Labels | None] = {}
         self._asked: Sequence[SeriesLike] = ()
         self._answer: list[tuple[Labels, SeriesLike]] = []
@@ -50,11 +54,10 @@ class Selection:
         return whose, array("d", values).tobytes()
 
     def _labels(self, raw: Labels) -> Labels | None:
-        """The label set without empty values (which PromQL takes as absent), or None where a matcher says no."""
+        """The label set that the query sees, or None if the selector does not select it."""
         if raw not in self._known:
-            wanted = self._selector.metric in {"", label(raw, "__name__")}
-            wanted = wanted and all(matcher.matches(label(raw, matcher.name)) for matcher in self._selector.matchers)
-            self._known[raw] = tuple(pair for pair in raw if pair[1]) if wanted and self._only(raw) else None
+            wanted = self._view.selects(self._selector, raw) and self._only(raw)
+            self._known[raw] = self._view.shown(raw) if wanted else None
         return self._known[raw]
 
 

@@ -14,11 +14,13 @@ class EvaluationSettings(Struct, frozen=True, kw_only=True):
     (``left-open``); version 2 takes it in (``closed``) and extrapolates counters towards zero by its older rule.
 
     ``subquery_step_ns`` is the step of ``[5m:]`` (the server's evaluation interval).
+    ``epoch_ns`` is the Unix time of instant 0 of the storage, whose clock is usually monotonic.
     """
 
     range_boundaries: Literal["left-open", "closed"] = "left-open"
     lookback_ns: int = 300 * _SECOND
     subquery_step_ns: int = 60 * _SECOND
+    epoch_ns: int = 0
 
     def __post_init__(self) -> None:
         if self.lookback_ns <= 0 or self.subquery_step_ns <= 0:
@@ -29,3 +31,6 @@ class EvaluationSettings(Struct, frozen=True, kw_only=True):
     @property
     def closed(self) -> bool:
         return self.range_boundaries == "closed"
+
+    def unix_seconds(self, at_ns: int) -> float:
+        return (at_ns + self.epoch_ns) / _SECOND

@@ -5,29 +5,30 @@ from __future__ import annotations
 from typing import Final
 
 AGGREGATIONS: Final = frozenset(
-    {"sum", "min", "max", "avg", "count", "group", "quantile", "stddev", "stdvar", "topk", "bottomk"}
+    {"sum", "min", "max", "avg", "count", "group", "quantile", "stddev", "stdvar", "topk", "bottomk", "count_values"}
 )
 RANGE_FUNCTIONS: Final = frozenset(
-    {"rate", "increase", "irate", "delta", "idelta", "deriv", "resets", "changes", "absent_over_time"}
+    {"rate", "increase", "irate", "delta", "idelta", "deriv", "resets", "changes", "absent_over_time", "predict_linear"}
     | {f"{name}_over_time" for name in ("avg", "min", "max", "sum", "count", "last", "quantile", "stddev", "stdvar", "present")}
 )
 MATHS_FUNCTIONS: Final = frozenset({"abs", "ceil", "floor", "sgn", "exp", "ln", "log2", "log10", "sqrt"})
 OTHER_FUNCTIONS: Final = frozenset(
     {"round", "clamp", "clamp_min", "clamp_max", "timestamp", "time", "scalar", "vector", "absent"}
-    | {"histogram_quantile", "label_join", "label_replace"}
+    | {"histogram_quantile", "label_join", "label_replace", "sort", "sort_desc"}
 )
-FUNCTIONS: Final = RANGE_FUNCTIONS | MATHS_FUNCTIONS | OTHER_FUNCTIONS
+DATE_FUNCTIONS: Final = frozenset(
+    {"minute", "hour", "day_of_week", "day_of_month", "day_of_year", "days_in_month", "month", "year"}
+)
+FUNCTIONS: Final = RANGE_FUNCTIONS | MATHS_FUNCTIONS | DATE_FUNCTIONS | OTHER_FUNCTIONS
 
-_CALENDAR: Final = frozenset({"minute", "hour", "day_of_week", "day_of_month", "day_of_year", "days_in_month", "month", "year"})
 _ANGLES: Final = frozenset(
     {"acos", "acosh", "asin", "asinh", "atan", "atanh", "cos", "cosh", "sin", "sinh", "tan", "tanh", "deg", "rad"}
 )
 _NATIVE: Final = frozenset(
     {f"histogram_{name}" for name in ("avg", "count", "fraction", "stddev", "stdvar", "sum", "quantiles")}
 )
-_ORDERING: Final = frozenset({"sort", "sort_desc", "sort_by_label", "sort_by_label_desc"})
+_ORDERING: Final = frozenset({"sort_by_label", "sort_by_label_desc"})
 _INSTEAD: Final = {
-    "predict_linear": "use deriv() and add the extrapolation yourself",
     "holt_winters": "use avg_over_time()",
     "double_exponential_smoothing": "use avg_over_time()",
     "mad_over_time": "use stddev_over_time() or quantile_over_time()",
@@ -47,7 +48,6 @@ _INSTEAD: Final = {
 def function_hint(name: str) -> str:
     """What to use instead of a function of Prometheus outside the subset; empty for a name Prometheus does not know."""
     groups = (
-        (_CALENDAR, "indicators do not depend on the calendar; compute it from time()"),
         (_ANGLES, "trigonometry has no use in an indicator"),
         (_NATIVE, "native histograms are not read; use histogram_quantile() or the _sum and _count series"),
         (_ORDERING, "one number has no order; leave it out"),
@@ -55,9 +55,7 @@ def function_hint(name: str) -> str:
     return next((hint for names, hint in groups if name in names), _INSTEAD.get(name, ""))
 
 
-def aggregation_hint(op: str) -> str:
-    if op == "count_values":
-        return "use count(x == VALUE) for the value that matters"
+def aggregation_hint() -> str:
     return "use topk() or quantile()"
 
 

@@ -49,6 +49,10 @@ class Selector(Struct, frozen=True):
     range_ns: int | None = None
     offset_ns: int = 0
 
+    def __str__(self) -> str:
+        """The name and the matchers, without range and offset."""
+        return f"{self.metric}{{{', '.join(map(str, self.matchers))}}}" if self.matchers else self.metric
+
 
 class Number(Struct, frozen=True):
     value: float
@@ -127,6 +131,11 @@ def kind_of(node: Node) -> Kind:
             return "vector"
         case Call():
             return "scalar" if node.function in _SCALAR_FUNCTIONS else "vector"
+
+
+def operand(call: Call) -> Node:
+    """The argument that supplies a function's series."""
+    return call.args[1 if call.function in {"quantile_over_time", "histogram_quantile"} else 0]
 
 
 def children(node: Node) -> tuple[Node, ...]:

@@ -43,6 +43,7 @@ class ManySeries(NoData, frozen=True):
     suggestion: str
 
 
+NOTHING = NoData("the query returned nothing")
 _SHOWN = 3
 
 
@@ -58,7 +59,7 @@ def single(value: Scalar | Vector, *, text: str = "") -> float | NoData:
     if isinstance(value, Scalar):
         return _finite(value.value)
     if not value.samples:
-        return NoData("the query returned nothing")
+        return NOTHING
     if len(value.samples) > 1:
         return _many(value, text or "QUERY")
     return _finite(value.samples[0].value)

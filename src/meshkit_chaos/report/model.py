@@ -78,7 +78,7 @@ def run_report(record: Record, verdict: Verdict) -> RunReport:
     plots = tuple(
         Plot(
             indicator=indicator.name,
-            query=indicator.query,
+            query=indicator.measures,
             band=indicator.band,
             points=_drawable(series_of(record, indicator), indicator),
             description=indicator.description,

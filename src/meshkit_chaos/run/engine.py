@@ -61,7 +61,7 @@ class Engine:
         self._clock = clock
         self._collect_logs = collect_logs
         self._find_leaks = find_leaks
-        self._facts = Facts()
+        self._facts = Facts(journal.opening)
         journal.follow(self._facts.add)
         self._state = State(plan=plan, deploys=deploys)
         self._inputs: asyncio.Queue[tuple[do.Input, int]] = asyncio.Queue()

@@ -195,6 +195,8 @@ def reading_of(indicator: Indicator, point: IndicatorPoint) -> IndicatorReading:
     """A point in words."""
     word = "its increase since the round before" if indicator.kind == "event" else "its value"
     detail = point.reason if point.value is None else f"{word} is {point.value:g}; good is {indicator.band}"
-    if point.value is not None and point.reason:
+    if indicator.alert:
+        detail = point.reason or "the alert does not fire"
+    elif point.value is not None and point.reason:
         detail = f"{detail}; {point.reason}"
     return IndicatorReading(indicator=indicator.name, state=point.state, detail=detail, tick=point.tick)

@@ -17,6 +17,7 @@ from meshkit_chaos.scenario.exported import Exported, lint_exported
 from meshkit_chaos.scenario.filling import filled, usual
 from meshkit_chaos.scenario.findings import At
 from meshkit_chaos.scenario.grammar import IndicatorText, ProbeText
+from meshkit_chaos.scenario.lint_matchers import lint_matchers
 from meshkit_chaos.scenario.probed import named_probes, probes_read, reads_only
 from meshkit_chaos.scenario.queries import QueryFacts, Unreadable, query_facts
 from meshkit_chaos.scenario.reachable import known_in
@@ -72,7 +73,7 @@ def measured_indicators(
     if broken is not None:
         every, numberless = [*probes, *sorted(broken)], frozenset(name for name, probe in probes.items() if not _finds(probe))
         for name, one in found.items():
-            _lint_sources(one, every, numberless=numberless, at=at.below(name, "promql"), around=around)
+            _lint_sources(one, every, numberless=numberless, at=at.below(name, _query_key(written[name])), around=around)
     return {name: _with_probes(one, probes) for name, one in found.items()}
 
 
@@ -136,9 +137,13 @@ def _only_probes_leave(metric: str, around: Surroundings) -> bool:
 def _measured(name: str, text: IndicatorText, *, at: At, around: Surroundings) -> MeasuredIndicator:
     probe = _probe(name, text.probe, at=at.below("probe"), around=around) if text.probe is not None else None
     query, band = _query_and_band(name, text, at=at)
-    facts = _facts(query, text=text, at=at, around=around) if text.promql is not None else query_facts(query)
-    measures = text.promql is not None or text.probe is not None
-    if measures and isinstance(facts, QueryFacts) and text.kind != "event" and (text.promql is None or text.good is not None):
+    written = text.promql is not None or text.alert is not None
+    facts = _facts(query, text=text, at=at, around=around) if written else query_facts(query)
+    measures = written or text.probe is not None
+    if text.alert is not None:
+        if isinstance(facts, QueryFacts) and (reason := facts.always_fires):
+            at.below("alert").say("MC105", reason, hint="end it with a comparison without `bool`, such as `… > 0`")
+    elif measures and isinstance(facts, QueryFacts) and text.kind != "event" and (text.promql is None or text.good is not None):
         _lint_purpose(facts, band, at=at.below("promql" if text.promql is not None else "good"))
     indicator = filled(
         Indicator,
@@ -148,14 +153,35 @@ def _measured(name: str, text: IndicatorText, *, at: At, around: Surroundings) -
         band=band,
         source=name if probe is not None else "scrape",
         probe=probe,
+        alert=text.alert is not None,
     )
     every = probe.every if probe is not None else around.round_every
     return MeasuredIndicator(indicator=indicator, every=every, facts=facts if isinstance(facts, QueryFacts) else None)
 
 
+def _query_key(text: IndicatorText) -> str:
+    return "promql" if text.alert is None else "alert"
+
+
+def _lint_alert_keys(text: IndicatorText, *, at: At) -> None:
+    """An alert expression already says what is measured and when that is bad."""
+    given = {
+        ("promql",): text.promql is not None,
+        ("good",): text.good is not None,
+        ("kind",): text.kind == "event",
+        ("probe", "need"): text.probe is not None and text.probe.need is not None,
+    }
+    for place in (place for place, is_given in given.items() if is_given):
+        message = f"`{place[-1]}` cannot be combined with `alert`, which is bad whenever its expression returns anything"
+        at.below(*place).say("MC014", message, hint="keep one of them", of_key=True)
+
+
 def _query_and_band(name: str, text: IndicatorText, *, at: At) -> tuple[str, Band]:
+    if text.alert is not None:
+        _lint_alert_keys(text, at=at)
+        return text.alert, Band("==", 0.0)
     if text.promql is None and text.probe is None:
-        at.say("MC012", f"the indicator {name!r} measures nothing", hint="give it `promql:` or `probe:`", of_key=True)
+        at.say("MC012", f"the indicator {name!r} measures nothing", hint="give it `promql:`, `alert:` or `probe:`", of_key=True)
         return "vector(NaN)", Band("==", 1.0)
     if text.promql is None:
         assert text.probe is not None
@@ -174,13 +200,14 @@ def _query_and_band(name: str, text: IndicatorText, *, at: At) -> tuple[str, Ban
 
 
 def _facts(query: str, *, text: IndicatorText, at: At, around: Surroundings) -> QueryFacts | Unreadable:
-    at = at.below("promql")
+    at = at.below(_query_key(text))
     facts = query_facts(query)
     if isinstance(facts, Unreadable):
         at.say("MC103", facts.reason)
         return facts
     _lint_metrics(facts, text=text, at=at, around=around)
-    if text.kind == "event" and not facts.counter:
+    lint_matchers(facts.query, around.environment, around.exported, at=at)
+    if text.kind == "event" and text.alert is None and not facts.counter:
         hint = f"write {min(facts.metrics)}" if facts.metrics else "name one metric"
         at.say("MC112", "an event indicator needs a plain counter", hint=hint)
     return facts
@@ -190,15 +217,18 @@ def _lint_purpose(facts: QueryFacts, band: Band, *, at: At) -> None:
     reason = facts.pointless(band)
     if reason is not None:
         hint = (
-            "leave the comparison out of the query and say it as `good:`" if facts.filters else "change `good:`, or the query"
+            "leave the comparison out of the query and say it as `good:`, or use `alert:`"
+            if facts.filters
+            else "change `good:`, or the query"
         )
         at.say("MC105", reason, hint=hint)
 
 
 def _lint_metrics(facts: QueryFacts, *, text: IndicatorText, at: At, around: Surroundings) -> None:
-    if around.exported is not None and text.probe is None:
-        lint_exported(facts.query, around.exported, known=_ALWAYS_THERE, at=at)
     environment = around.environment
+    if around.exported is not None and text.probe is None:
+        by_server = environment is not None and environment.metrics is not None and environment.metrics.external is not None
+        lint_exported(facts.query, around.exported, known=_ALWAYS_THERE, by_server=by_server, at=at)
     if environment is None:
         return
     wanted = sorted(facts.metrics - _ALWAYS_THERE)

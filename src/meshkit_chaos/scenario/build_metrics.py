@@ -13,6 +13,7 @@ from meshkit_chaos.scenario.environment import EnvironmentDescription, Metrics
 from meshkit_chaos.scenario.filling import filled, usual
 from meshkit_chaos.scenario.findings import At
 from meshkit_chaos.scenario.grammar_metrics import GrafanaText, MetricsText, PrometheusText, TlsText
+from meshkit_chaos.scenario.lint_matchers import lint_variables
 from meshkit_chaos.scenario.metric_sources import (
     Access,
     BasicAuth,
@@ -92,6 +93,8 @@ def _lint_select(text: str, *, at: At) -> None:
         at.say("MC103", facts.reason, hint='write matchers alone, such as job="mesh"')
     elif facts is not None and (facts.query.plain_selector is None or facts.metrics or facts.query.selectors[0].offset_ns):
         at.say("MC103", f"{text!r} is no selection of labels", hint='write matchers alone, such as job="mesh"')
+    elif facts is not None:
+        lint_variables(facts.query, at=at)
 
 
 def lint_tls(files: TlsFiles | None, *, at: At) -> None:

@@ -72,7 +72,7 @@ class Metrics(Struct, frozen=True, kw_only=True):
     """Where each member exports Prometheus text, or the server that scrapes them (``external``; ``url`` is empty then).
 
     ``names``: metric names known to be there, for lint (empty: not known). ``exposition``: a saved page for the same, relative
-    to the document.
+    to the document. ``job``: the members' ``job`` label where no server adds one; empty means the environment's name.
     """
 
     url: str
@@ -81,6 +81,7 @@ class Metrics(Struct, frozen=True, kw_only=True):
     names: tuple[str, ...] = ()
     external: ExternalMetrics | None = None
     exposition: str = ""
+    job: str = ""
 
 
 class LeaseTerms(Struct, frozen=True, kw_only=True):

@@ -12,19 +12,21 @@ from typing import Final
 from msgspec import Struct
 
 from meshkit_chaos.promql import Labels, Matcher, Query, Selector
+from meshkit_chaos.promql.grafana import variables_in
 from meshkit_chaos.promql.syntax import Aggregation, walk
 from meshkit_chaos.scenario.findings import At
 
 _ADDED: Final = frozenset({"instance", "member", "job"})
 """Labels that whoever scrapes adds."""
 _MOST_SHOWN: Final = 8
+_Series = tuple[dict[str, str], ...]
 
 
 class Exported(Struct, frozen=True, kw_only=True):
     """``series``: the label sets (without the name) of each metric. ``where``: the page, for messages."""
 
     where: str
-    series: Mapping[str, tuple[dict[str, str], ...]]
+    series: Mapping[str, _Series]
 
     @classmethod
     def of(cls, labels: Iterable[Labels], *, where: str) -> Exported:
@@ -35,11 +37,12 @@ class Exported(Struct, frozen=True, kw_only=True):
         return cls(where=where, series={name: tuple(several) for name, several in found.items()})
 
     def label_names(self, metrics: Iterable[str]) -> frozenset[str]:
-        return frozenset(name for metric in metrics for labels in self.series.get(metric, ()) for name in labels) | _ADDED
+        own = frozenset(name for metric in metrics for labels in self.series.get(metric, ()) for name in labels)
+        return own | _ADDED | {f"exported_{name}" for name in own & _ADDED}
 
 
-def lint_exported(query: Query, exported: Exported, *, known: frozenset[str], at: At) -> None:
-    """``known``: metrics that are there without being exported (``up``)."""
+def lint_exported(query: Query, exported: Exported, *, known: frozenset[str], by_server: bool = False, at: At) -> None:
+    """``known``: metrics that exist without being exported (``up``). ``by_server``: a Prometheus may add any target label."""
     for selector in query.selectors:
         if not selector.metric or selector.metric in known:
             continue
@@ -48,24 +51,33 @@ def lint_exported(query: Query, exported: Exported, *, known: frozenset[str], at
                 "MC104", f"{exported.where} does not export {selector.metric}", hint=_near(at, selector.metric, exported.series)
             )
             continue
+        left = exported.series[selector.metric]
         for matcher in selector.matchers:
-            _lint_matcher(matcher, selector, exported, at=at)
+            left = _lint_matcher(matcher, selector, exported, left, by_server=by_server, at=at)
     _lint_groups(query, exported, known=known, at=at)
 
 
-def _lint_matcher(matcher: Matcher, selector: Selector, exported: Exported, *, at: At) -> None:
-    if matcher.name == "__name__" or matcher.name in _ADDED:
-        return
-    names = exported.label_names([selector.metric])
-    if matcher.name not in names:
-        at.say(
-            "MC131", f"{selector.metric} has no label {matcher.name!r} in {exported.where}", hint=_near(at, matcher.name, names)
-        )
-        return
-    values = {labels.get(matcher.name, "") for labels in exported.series[selector.metric]}
-    if not any(matcher.matches(value) for value in values):
-        message = f"no series of {selector.metric} in {exported.where} fits {matcher}"
-        at.say("MC131", message, hint=_near(at, matcher.value, values - {""}), severity="warning")
+def _lint_matcher(
+    matcher: Matcher, selector: Selector, exported: Exported, left: _Series, *, by_server: bool, at: At
+) -> _Series:
+    """Report a matcher that selects none of the series that earlier matchers have ``left``. Returns what is left now."""
+    everything, names = exported.series[selector.metric], exported.label_names([selector.metric])
+    if matcher.name != "__name__" and matcher.name not in names:
+        message = f"{selector.metric} has no label {matcher.name!r} in {exported.where}"
+        message += ", unless the server adds it" if by_server else ""
+        at.say("MC131", message, hint=_near(at, matcher.name, names), severity="warning" if by_server else None)
+        return left
+    on_page = {name for labels in everything for name in labels}
+    name = matcher.name if matcher.name in on_page else matcher.name.removeprefix("exported_")
+    if name not in on_page or matcher.name in {"instance", "job"} or variables_in(matcher.value):
+        return left
+    if fitting := tuple(labels for labels in left if matcher.matches(labels.get(name, ""))):
+        return fitting
+    together = " together with its other matchers" if any(matcher.matches(one.get(name, "")) for one in everything) else ""
+    message = f"no series of {selector.metric} in {exported.where} fits {matcher}{together}"
+    values = {labels[name] for labels in left if labels.get(name)}
+    at.say("MC131", message, hint=_near(at, matcher.value, values), severity="warning")
+    return left
 
 
 def _lint_groups(query: Query, exported: Exported, *, known: frozenset[str], at: At) -> None:

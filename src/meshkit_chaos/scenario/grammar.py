@@ -77,12 +77,17 @@ class ProbeText(CheckText):
 
 
 class IndicatorText(Strict):
-    """A number over time, and the band in which it is good: a PromQL query, or a probe of the members."""
+    """A number over time, and the band in which it is good: a PromQL query, an alert expression, or a probe."""
 
     promql: QueryText | None = key(
         "The query. Its value is one number. Beside a `probe`, it reads `probe_success`, `probe_duration_seconds` "
         "and `probe_value`, the number at the `path` of an `http` check.",
         examples=["sum(etcd_server_is_leader)"],
+    )
+    alert: QueryText | None = key(
+        "The `expr` of a Prometheus alert rule, unchanged, instead of `promql` and `good`. The indicator is bad when the "
+        "expression returns anything, and good when it returns nothing although the series that it reads are present.",
+        examples=["etcd_server_has_leader == 0"],
     )
     probe: ProbeText | None = key("Ask the members directly.")
     good: BandText | None = key(

@@ -125,6 +125,12 @@ class MetricsText(Strict):
     grafana: GrafanaText | None = key("A Grafana before such a server.")
     every: Span | None = key("With `url`: the length of a round, all members at one tick.", default=usual(Metrics.every))
     timeout: Span | None = key("With `url`: when a scrape has failed; no longer than `every`. By default the value of `every`.")
+    job: Line | None = key(
+        "The `job` label of the members' series. By default the environment's name. A Prometheus adds its own `job` label, "
+        "so with `prometheus` or `grafana` this key applies to scenario tests only.",
+        Metrics.job,
+        examples=["etcd"],
+    )
     names: list[Line] | None = key(
         "Metrics known to be there; lint then finds misspelt ones.", listed(Metrics.names), examples=[["etcd_server_is_leader"]]
     )

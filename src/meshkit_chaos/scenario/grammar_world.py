@@ -167,6 +167,7 @@ class FollowsText(Strict):
     good: Value = needed("Its value while the mesh is in order.", examples=[1])
     bad: Value = needed("Its value while the mesh has no leader or is out of order.", examples=[0])
     by: Exporter | None = key("`one`: one member that is up exports it. `each`: every member that is up.", WorldSeries.exporter)
+    age: bool | None = key("The series is a Unix timestamp, and the values are its age in seconds.", WorldSeries.age)
 
 
 class LeadsText(Strict):

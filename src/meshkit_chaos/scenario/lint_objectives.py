@@ -108,6 +108,6 @@ def lint_single(draft: Draft, measured: Mapping[str, MeasuredIndicator], told: s
         if found is None or found.facts is None or name in told:
             continue
         told.add(name)
-        if not found.facts.single and found.indicator.kind == "state":
+        if not found.facts.single and found.indicator.kind == "state" and not found.indicator.alert:
             message = f"{name}: the query may give several series, and then its value is unknown"
             at.say("MC115", message, hint=f"aggregate it: sum({found.indicator.query})")

@@ -23,6 +23,7 @@ from meshkit_chaos.scenario.grammar_world import TestsText, WorldTestText
 from meshkit_chaos.scenario.lint_probe_series import lint_counted_probes, lint_probe_series
 from meshkit_chaos.scenario.model import Scenario, ScenarioFile
 from meshkit_chaos.scenario.near_names import close_names
+from meshkit_chaos.scenario.scrape_labels import job_of
 from meshkit_chaos.scenario.world import BUILT_IN, ScenarioTest, TestFile, World, WorldWindow
 from meshkit_chaos.scenario.yaml_positions import compose
 from meshkit_chaos.slo.probe import PROBE_SERIES, PROBE_VALUE
@@ -57,7 +58,7 @@ def load_tests(
     for number, test in enumerate(value.tests):
         place = at.below("tests", number)
         if scenarios is not None:
-            _lint_scenario(test, scenarios.scenarios, at=place)
+            _lint_scenario(test, scenarios.scenarios, job=job_of(environment) if environment else "", at=place)
         if environment is not None:
             _lint_members(test.world, environment, at=place.below("world"))
         if scenarios is not None and environment is not None and test.record is None:
@@ -80,7 +81,7 @@ def scenarios_of(test: ScenarioTest, known: Sequence[Scenario]) -> tuple[Scenari
     return tuple(scenario for scenario in known if scenario.id == test.scenario)
 
 
-def _lint_scenario(test: ScenarioTest, known: Sequence[Scenario], *, at: At) -> None:
+def _lint_scenario(test: ScenarioTest, known: Sequence[Scenario], *, job: str, at: At) -> None:
     ids = [scenario.id for scenario in known]
     if test.scenario is not None and test.scenario not in ids:
         at.below("scenario").say("MC201", f"unknown scenario {test.scenario!r}", hint=_near(at, test.scenario, ids))
@@ -97,14 +98,14 @@ def _lint_scenario(test: ScenarioTest, known: Sequence[Scenario], *, at: At) -> 
                 "MC202", f"unknown objective {name!r}", hint=_near(at, name, objectives), of_key=True
             )
     if test.record is None:
-        _lint_world(test.world, about, at=at)
+        _lint_world(test.world, about, job=job, at=at)
 
 
-def _lint_world(world: World, about: Sequence[Scenario], *, at: At) -> None:
+def _lint_world(world: World, about: Sequence[Scenario], *, job: str, at: At) -> None:
     """Every metric that the scenarios read must be exported, and what a window names must be there."""
     exported = {name_of(series.labels) for series in world.series} | set(BUILT_IN)
     for selector, indicator in _selectors(about):
-        if not _fits(selector, world):
+        if not _fits(selector, world, job):
             wanted = _written(selector)
             message = f"the world does not export {wanted}, which the indicator {indicator} reads"
             near = close_names(selector.metric, exported - {selector.metric})
@@ -159,11 +160,11 @@ def _written(selector: promql.Selector) -> str:
     return f"{selector.metric}{{{inner}}}" if inner else selector.metric
 
 
-def _fits(selector: promql.Selector, world: World) -> bool:
+def _fits(selector: promql.Selector, world: World, job: str) -> bool:
     told = [series.labels for series in world.series if name_of(series.labels) == selector.metric]
     if not told and selector.metric in BUILT_IN:
         told = [promql.labels_of(selector.metric, {})]
-    matchers = _own_matchers(selector)
+    matchers = [one for one in _own_matchers(selector) if not (one.name == "job" and one.matches(job))]
     return any(all(matcher.matches(promql.label(labels, matcher.name)) for matcher in matchers) for labels in told)
 
 

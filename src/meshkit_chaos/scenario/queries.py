@@ -5,6 +5,8 @@ from __future__ import annotations
 from msgspec import Struct
 
 from meshkit_chaos import promql
+from meshkit_chaos.promql.emptiness import is_filter
+from meshkit_chaos.promql.syntax import walk
 from meshkit_chaos.slo import Band
 
 
@@ -25,6 +27,13 @@ class QueryFacts(Struct, frozen=True, kw_only=True):
         """Why the value can never be bad, or never good, whatever the data."""
         never = promql.never_bad(self.query, band) or promql.never_good(self.query, band)
         return never or self.filters or promql.fills_missing(self.query)
+
+    @property
+    def always_fires(self) -> str | None:
+        """Why the query, as an alert expression, returns something whenever it has data."""
+        if any(map(is_filter, walk(self.query.root))) and self.query.kind == "vector":
+            return None
+        return "this alert fires whenever it has data, so it can never be good: no comparison filters its series"
 
 
 class Unreadable(Struct, frozen=True):

@@ -88,7 +88,9 @@ _TABLE: Final = (
         bad="- revert: leader-deis", good="- revert: leader-dies",
     ),
     Rule(
-        id="MC103", name="promql", reason="A query outside the documented subset is refused, never approximated.",
+        id="MC103", name="promql",
+        reason="A query outside the documented subset is refused, never approximated. An unfilled Grafana variable is an "
+        "error; inside a label value it is valid PromQL, and a warning.",
         bad="promql: sum(up", good="promql: sum(up)",
     ),
     Rule(
@@ -98,7 +100,7 @@ _TABLE: Final = (
     Rule(
         id="MC105", name="cannot-fail",
         reason="A query whose value can never be bad, or never good, decides nothing: a comparison that filters removes "
-        "the very value that would be bad.",
+        "the very value that would be bad. An `alert` is the opposite: without a comparison that filters, it always fires.",
         bad="promql: sum(up) == 3", good='promql: sum(up)\ngood: "== 3"',
     ),
     Rule(
@@ -221,7 +223,8 @@ _TABLE: Final = (
     Rule(
         id="MC131", name="unknown-label",
         reason="A misspelt label or value selects nothing. Checked against what a target or a saved page exports: an unknown "
-        "label is an error, a value that is not there now is a warning. A probe that no indicator has is an error.",
+        "label is an error, a value that is not there now is a warning. A probe that no indicator has is an error. "
+        "A `job` matcher that fits no directly scraped target is a warning.",
         bad='promql: sum(my_shards{stat="ok"})', good='promql: sum(my_shards{state="ok"})',
     ),
     Rule(

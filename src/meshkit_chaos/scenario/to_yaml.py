@@ -131,7 +131,7 @@ def _text(value: Duration | Ratio | None) -> str | None:
 
 
 def _indicator(indicator: Indicator) -> Keys:
-    keys: Keys = {"promql": indicator.query, "good": str(indicator.band)}
+    keys: Keys = {"alert": indicator.query} if indicator.alert else {"promql": indicator.query, "good": str(indicator.band)}
     if indicator.probe is not None:
         keys["probe"] = _probe(indicator.probe)
     keys |= _unless("state", kind=indicator.kind) | _unless("unknown", missing=indicator.missing)

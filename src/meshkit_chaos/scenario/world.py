@@ -91,12 +91,14 @@ class WorldSeries(Struct, frozen=True, kw_only=True):
 
     ``probe``: the probe whose success it tells, or the number in whose answers. Members do not export that: a success says on
     how many of them the probe holds, a number is what each of them answers.
+    ``age``: the values are ages in seconds, and the members export the Unix time that lies so far back.
     """
 
     labels: Labels
     value: Follows | Leads | Steps | Rises
     exporter: Exporter = "one"
     probe: str | None = None
+    age: bool = False
 
 
 class World(Struct, frozen=True, kw_only=True):

@@ -24,6 +24,7 @@ class Indicator(Struct, frozen=True, kw_only=True):
     ``missing``: what a series makes of a round that is not a number, or that a member which answers exported in the baseline
     and exports no more: the round is ``unknown``, or the series is left out as Prometheus does (``skip``).
     ``source`` names what fills the series that the query reads: ``scrape`` or a probe's name.
+    ``alert``: the query is an alert expression. Its value is the number of series that it returns, and its band is ``== 0``.
     """
 
     name: str
@@ -34,6 +35,12 @@ class Indicator(Struct, frozen=True, kw_only=True):
     probe: Probe | None = None
     description: str = ""
     missing: Missing = "unknown"
+    alert: bool = False
+
+    @property
+    def measures(self) -> str:
+        """What the value is, for reports."""
+        return f"series returned by the alert ({self.query})" if self.alert else self.query
 
 
 class Objective(Struct, frozen=True, kw_only=True):

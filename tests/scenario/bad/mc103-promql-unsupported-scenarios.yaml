@@ -1,6 +1,6 @@
 version: 1
 indicators:
-  one-leader: {promql: 'predict_linear(etcd_server_is_leader[1s], 5)', good: "== 1"}
+  one-leader: {promql: 'mad_over_time(etcd_server_is_leader[1s])', good: "== 1"}
 scenarios:
   - id: leader-killed
     title: A killed leader is replaced

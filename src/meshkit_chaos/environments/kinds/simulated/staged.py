@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import math
+import re
 from collections.abc import Iterator, Sequence
 from typing import Final
 
@@ -56,6 +57,7 @@ class StagedEnvironment(SimulatedEnvironment):
         self._elects_within = world.election or (behaviour.election if behaviour.lease or not world.lease else Duration(0))
         self.mesh.sticky = True
         self._world, self._now_ns = world, clock.monotonic_ns
+        self._wall_ns = clock.wall_ns
         self._roles = tuple(description.roles)
         self._probes = tuple(probes)
         self._marks: dict[Mark, int] = {}
@@ -193,7 +195,8 @@ class StagedEnvironment(SimulatedEnvironment):
         return name in answering[: int(count) + second]
 
     def scrape_targets(self) -> dict[str, str]:
-        return {name: f"http://{name}/metrics" for name in self.mesh.members} if self._description.metrics else {}
+        metrics = self._description.metrics
+        return {name: metrics.url.replace("${member.host}", name) for name in self.mesh.members} if metrics else {}
 
     async def answer(self, name: str, path: str) -> httpx2.Response:
         """A member's metrics page, the only page there is."""
@@ -284,7 +287,7 @@ class StagedEnvironment(SimulatedEnvironment):
         for series in (one for one in self._world.series if one.probe not in probes):
             value = self._value(series, name, now)
             if isinstance(value, float):
-                rows[series.labels] = value
+                rows[series.labels] = self._wall_ns() / 1e9 - value if series.age else value
         return rows
 
     def _built_in(self, name: str, now: int) -> Iterator[tuple[Labels, float]]:
@@ -332,7 +335,10 @@ def staged_description(description: EnvironmentDescription) -> EnvironmentDescri
     """The same members, roles and rounds on a mesh that is simulated and scraped directly, whatever the real one is."""
     metrics = description.metrics
     if metrics is not None:
-        metrics = Metrics(url="http://${member.host}/metrics", every=metrics.every, timeout=min(metrics.timeout, metrics.every))
+        # A fixed port is kept, because queries match it in `instance`.
+        port = re.search(r":\d+(?=/|$)", metrics.external.member_value if metrics.external else metrics.url)
+        url = f"http://${{member.host}}{port[0] if port else ''}/metrics"
+        metrics = Metrics(url=url, every=metrics.every, timeout=min(metrics.timeout, metrics.every), job=metrics.job)
     return structs.replace(description, kind="simulated", metrics=metrics, simulated=description.simulated or SimulatedMesh())
 
 

@@ -1,0 +1,123 @@
+"""One evaluation of a state indicator at one instant: a query against its band, or an alert expression."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+from typing import Final
+
+from msgspec import Struct
+
+from meshkit_chaos.promql import EvaluationError, Evaluator, NoData, Sample, Selector, Storage, show
+from meshkit_chaos.promql.emptiness import ABSENCE_TESTS, blame_matcher, measurements, why_empty
+from meshkit_chaos.promql.evaluate import Corrections
+from meshkit_chaos.promql.inputs import valueless
+from meshkit_chaos.promql.selection import latest
+from meshkit_chaos.promql.syntax import Aggregation, Binary, Call, Node, Query, walk
+from meshkit_chaos.promql.value import NOTHING
+from meshkit_chaos.slo import Goodness, Indicator
+
+_MOST_SHOWN: Final = 3
+
+
+class Assessment(Struct, frozen=True):
+    state: Goodness
+    value: float | None = None
+    reason: str = ""
+
+
+class Assessor:
+    """Assesses one indicator. The value of an alert is the number of series that its expression returns."""
+
+    def __init__(self, indicator: Indicator, evaluator: Evaluator) -> None:
+        self._indicator, self._evaluator = indicator, evaluator
+        self._skip = indicator.missing == "skip"
+        root = evaluator.query.root
+        self._measurements = tuple(measurements(root))
+        presence_only = valueless(evaluator.query)
+        self._numeric = [node for node in walk(root) if isinstance(node, Selector) and id(node) not in presence_only]
+
+    def at(self, storage: Storage, at_ns: int, corrections: Corrections | None = None) -> Assessment:
+        try:
+            return (self._alert if self._indicator.alert else self._number)(storage, at_ns, corrections)
+        except EvaluationError as error:
+            return Assessment("unknown", reason=f"the query cannot be evaluated: {error}")
+
+    def _number(self, storage: Storage, at_ns: int, corrections: Corrections | None) -> Assessment:
+        value = self._evaluator.number(storage, at_ns, skip_nan=self._skip, corrections=corrections)
+        if not isinstance(value, NoData):
+            return Assessment(self._indicator.band.assess(value), value)
+        # scalar() turns an empty result into NaN.
+        causes = self._gaps(storage, at_ns, corrections) if value == NOTHING or "NaN" in value.reason else []
+        return Assessment("unknown", reason=f"{value.reason}: {causes[0]}" if causes else value.reason)
+
+    def _alert(self, storage: Storage, at_ns: int, corrections: Corrections | None) -> Assessment:
+        evaluator = self._evaluator
+        if firing := evaluator.part(evaluator.query.root, storage, at_ns, corrections):
+            return Assessment("bad", float(len(firing)), _firing(firing) + self._unmatched(storage, at_ns))
+        gaps = self._gaps(storage, at_ns, corrections)
+        if gaps and not (self._skip and self._reads_anything(storage, at_ns)):
+            return Assessment("unknown", reason=f"the alert cannot fire: {gaps[0]}")
+        if not self._skip and (nan := self._exported_nan(storage, at_ns)):
+            return Assessment("unknown", reason=nan)
+        return Assessment("good", 0.0)
+
+    def _gaps(self, storage: Storage, at_ns: int, corrections: Corrections | None) -> list[str]:
+        causes = (why_empty(self._evaluator, part, storage, at_ns, corrections) for part in self._measurements)
+        return list(filter(None, causes))
+
+    def _reads_anything(self, storage: Storage, at_ns: int) -> bool:
+        """Whether the only gaps are series that do not exist, while some other series that the query reads does."""
+        evaluator = self._evaluator
+        absent = {
+            selector
+            for selector, selection in evaluator.selections.items()
+            if not any(latest(one, at_ns, evaluator.settings) for _, one in selection.of(storage))
+        }
+        return 0 < len(absent) < len(evaluator.selections)
+
+    def _exported_nan(self, storage: Storage, at_ns: int) -> str:
+        """A comparison drops a NaN sample, so the alert would not notice if that member were unhealthy."""
+        for selector in self._numeric:
+            for labels, series in self._evaluator.selections[selector].of(storage):
+                newest = latest(series, at_ns - selector.offset_ns, self._evaluator.settings)
+                if newest is not None and math.isnan(newest[1]):
+                    return f"{show(labels)} is NaN"
+        return ""
+
+    def _unmatched(self, storage: Storage, at_ns: int) -> str:
+        """Name a matcher that selects nothing: ``absent()`` fires for a wrong label just as it does for an outage."""
+        evaluator = self._evaluator
+        for selector, selection in evaluator.selections.items():
+            if not selection.of(storage):
+                present = [one.labels for one in storage.named(selector.metric) if latest(one, at_ns, evaluator.settings)]
+                if blamed := blame_matcher(selector, present, evaluator.view):
+                    return f"; {blamed}"
+        return ""
+
+
+def _firing(samples: Sequence[Sample]) -> str:
+    shown = [f"{show(labels)} = {value:g}" if labels else f"the value {value:g}" for labels, value in sorted(samples)]
+    more = f" and {len(shown) - _MOST_SHOWN} more" if len(shown) > _MOST_SHOWN else ""
+    return f"the alert fires for {', '.join(shown[:_MOST_SHOWN])}{more}"
+
+
+def fires_despite_silence(query: Query) -> bool:
+    """Whether an alert that fires is right even though a member could not be scraped.
+
+    That holds if the alert is about scrapes (``up``), or if it looks at each instance separately.
+    """
+    return all(selector.metric == "up" for selector in query.selectors) or not any(map(_spans_members, walk(query.root)))
+
+
+def _spans_members(node: Node) -> bool:
+    match node:
+        case Aggregation():
+            keeps_instances = not {"instance", "member"}.isdisjoint(node.labels) if node.by else "instance" not in node.labels
+            return not keeps_instances or node.op in {"topk", "bottomk"}
+        case Binary():
+            return node.op == "unless"
+        case Call():
+            return node.function in ABSENCE_TESTS or node.function == "scalar"
+        case _:
+            return False

@@ -1,0 +1,116 @@
+"""Several scrape targets under one member's name, such as pods of the same name in staging and in production.
+
+Nothing in the record says which of them is the member, so a query that can read both is unknown until a matcher picks one. A
+target that replaces another (a pod with a new address) is no duplicate, nor is another exporter on the same host.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections.abc import Iterator, Sequence
+from itertools import combinations
+from typing import Final
+
+from meshkit_chaos.promql import Evaluator, Labels, Selector, SeriesLike, Storage, label
+
+_PORT_LABELS: Final = frozenset({"instance", "container", "endpoint"})
+"""The labels in which two ports of one pod differ."""
+_Target = dict[str, str]
+
+
+class DuplicateTargets:
+    """Follows one query round by round. Duplicates are remembered, because a fault may take one of them down."""
+
+    def __init__(self, evaluator: Evaluator) -> None:
+        self._evaluator = evaluator
+        self._targets = 0
+        self._candidates: list[tuple[int, int]] = []
+        self._concurrent: list[tuple[_Target, _Target]] = []
+        self._checked = (0, 0)
+        self._reason = ""
+
+    def reason(self, storage: Storage, at_ns: int) -> str:
+        """Which targets the query mixes up and how to select one; empty if there are none."""
+        if self._reason:
+            return self._reason
+        self._find_concurrent(storage.named("up"), at_ns)
+        if not self._concurrent:
+            return ""
+        selected = {
+            selector: [one.labels for _, one in selection.of(storage) if one.times and one.times[0] <= at_ns]
+            for selector, selection in self._evaluator.selections.items()
+        }
+        state = (len(self._concurrent), sum(map(len, selected.values())))
+        if state != self._checked:
+            self._checked, self._reason = state, next(self._conflicts(selected), "")
+        return self._reason
+
+    def _find_concurrent(self, ups: Sequence[SeriesLike], at_ns: int) -> None:
+        if len(ups) != self._targets:
+            by_member: dict[str, list[int]] = {}
+            for place, up in enumerate(ups):
+                by_member.setdefault(label(up.labels, "member"), []).append(place)
+            pairs = (pair for places in by_member.values() for pair in combinations(places, 2))
+            self._candidates += [pair for pair in pairs if pair[1] >= self._targets]
+            self._targets = len(ups)
+        for one, other in [pair for pair in self._candidates if _overlap(ups[pair[0]], ups[pair[1]], at_ns)]:
+            self._candidates.remove((one, other))
+            first, second = sorted((ups[one].labels, ups[other].labels))
+            self._concurrent.append((_target(first), _target(second)))
+
+    def _conflicts(self, selected: dict[Selector, list[Labels]]) -> Iterator[str]:
+        for one, other in self._concurrent:
+            for selector, series in selected.items():
+                members = _members(series, one) & _members(series, other)
+                if not members and _are_twins(one, other) and self._allows(selector, one) and self._allows(selector, other):
+                    # Only one of them has the metric so far, and that may be the wrong one.
+                    members = _members(series, {"member": one["member"]})
+                if members:
+                    yield _explained(min(members), one, other)
+
+    def _allows(self, selector: Selector, target: _Target) -> bool:
+        labels = tuple(sorted(target.items()))
+        return all(self._evaluator.view.accepts(one, labels) for one in selector.matchers if one.name in target)
+
+
+def _target(up: Labels) -> _Target:
+    return {name: value for name, value in up if name != "__name__"}
+
+
+def _overlap(one: SeriesLike, other: SeriesLike, at_ns: int) -> bool:
+    """Whether the last two scrapes of each target succeeded, and the two targets were scraped in turn."""
+    spans = []
+    for up in (one, other):
+        end = bisect_right(up.times, at_ns)
+        if end < 2 or up.values[end - 2] != 1.0 or up.values[end - 1] != 1.0:
+            return False
+        spans.append((up.times[end - 2], up.times[end - 1]))
+    return spans[0][0] <= spans[1][1] and spans[1][0] <= spans[0][1]
+
+
+def _members(series: Sequence[Labels], target: _Target) -> set[str]:
+    """The members of which a target supplies series."""
+    return {label(labels, "member") for labels in series if target.items() <= set(labels)} - {""}
+
+
+def _differing(one: _Target, other: _Target) -> list[str]:
+    """The labels that tell two targets apart, the most useful for a matcher first."""
+    names = (name for name in {*one, *other} if one.get(name) != other.get(name))
+    return sorted(names, key=lambda name: (name in _PORT_LABELS, name not in {"namespace", "cluster", "job"}, name))
+
+
+def _are_twins(one: _Target, other: _Target) -> bool:
+    """Whether both are the same kind of target, rather than two exporters of one member."""
+    if "member" not in one or one.get("job") != other.get("job"):
+        return False
+    hosts = {target.get("instance", "").rsplit(":", 1)[0] for target in (one, other)}
+    return len(hosts) > 1 or not _PORT_LABELS.issuperset(_differing(one, other))
+
+
+def _explained(member: str, one: _Target, other: _Target) -> str:
+    differing = _differing(one, other)
+    first, second = (", ".join(f'{name}="{target.get(name, "")}"' for name in differing) for target in (one, other))
+    return (
+        f"several scrape targets are named {member}: {{{first}}} and {{{second}}}; "
+        f"""pick yours in the environment file, next to `url`: select: '{differing[0]}="…"'"""
+    )

@@ -1,0 +1,134 @@
+"""Evidence that the record has and PromQL ignores, so that it cannot produce a pass.
+
+``increase()`` starts at the first sample in its range. It misses the first value of a new counter, and whatever happened during
+a gap longer than the range. ``histogram_quantile()`` returns the highest finite bound for a quantile in the ``+Inf`` bucket,
+although the true value may be any amount higher. A query that is affected is evaluated again with corrected inputs.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left, bisect_right
+from typing import Final
+
+from msgspec.structs import replace
+
+from meshkit_chaos.indicators.assessment import Assessment, Assessor
+from meshkit_chaos.indicators.facts import Facts
+from meshkit_chaos.indicators.rounds import held_during
+from meshkit_chaos.promql import Query, SeriesLike, Storage, is_stale, label, show
+from meshkit_chaos.promql.inputs import COUNTER_ENDINGS
+from meshkit_chaos.promql.syntax import Call, walk
+from meshkit_chaos.promql.window import Window
+
+_COUNTER_FUNCTIONS: Final = frozenset({"rate", "increase", "irate"})
+_DIFFERENCES: Final = frozenset({"delta", "idelta", "deriv"})
+"""Meant for gauges, so they are corrected only where the metric is named like a counter."""
+_CHANGE_COUNTS: Final = frozenset({"changes", "resets"})
+_AFFECTED: Final = _COUNTER_FUNCTIONS | _DIFFERENCES | _CHANGE_COUNTS | {"histogram_quantile"}
+_JUST_ABOVE: Final = 1e-9
+"""Relative to a bucket's bound; large enough to survive the rounding of further arithmetic."""
+_UNBOUNDED: Final = 1e30
+_CONSECUTIVE: Final = 2.5
+"""Two scrapes at most this many intervals apart locate an increase well enough to call it bad."""
+
+
+def may_hide_evidence(query: Query) -> bool:
+    calls = (node.function for node in walk(query.root) if isinstance(node, Call))
+    return not _AFFECTED.isdisjoint(calls) or any(selector.offset_ns for selector in query.selectors)
+
+
+def assess_with_evidence(assessor: Assessor, storage: Storage, at_ns: int, facts: Facts, *, skip: bool) -> Assessment:
+    """Assess as Prometheus would, except that hidden evidence turns good into bad (if it is certain) or unknown.
+
+    ``skip``: series come and go by their nature, so the first value of a new one may have been counted long ago.
+    """
+    lowest = _Corrections(storage, facts, unbounded=False)
+    low = assessor.at(storage, at_ns, lowest)
+    if not (lowest.counter or lowest.quantile):
+        return low
+    plain = assessor.at(storage, at_ns)
+    high = assessor.at(storage, at_ns, _Corrections(storage, facts, unbounded=True)) if lowest.quantile else low
+    if plain.state == "bad" or low.state == high.state == "good":
+        return plain
+    reason = "; ".join(filter(None, (lowest.counter, lowest.quantile)))
+    if low.state == high.state == "bad" and lowest.certain and not (skip and lowest.counter):
+        return replace(low, reason="; ".join(filter(None, (low.reason, reason))))
+    return plain if plain.state == low.state == "unknown" else Assessment("unknown", reason=reason)
+
+
+class _Corrections:
+    """Corrects one evaluation. ``counter`` and ``quantile`` describe the first correction of each kind."""
+
+    def __init__(self, storage: Storage, facts: Facts, *, unbounded: bool) -> None:
+        self._storage, self._facts, self._unbounded = storage, facts, unbounded
+        self.counter = self.quantile = ""
+        self.certain = True
+
+    def above(self, bound: float) -> float:
+        self.quantile = self.quantile or f"the quantile is in the +Inf bucket, so it is only known to be above {bound:g}"
+        return _UNBOUNDED if self._unbounded else bound + (abs(bound) or 1.0) * _JUST_ABOVE
+
+    def was_zero(self, series: SeriesLike, then_ns: int, now_ns: int) -> bool:
+        if not (series.times and then_ns < series.times[0] <= now_ns and _named_like_counter(series)):
+            return False
+        absent_at = self._last_absent(series)
+        if absent_at is not None:
+            self._note(series, absent_at, 0, f"first appeared with the value {series.values[0]:g}")
+        return absent_at is not None
+
+    def window(self, function: str, series: SeriesLike, window: Window) -> Window:
+        """Put the previous value in front of a window that starts with a new series, or with the end of a gap."""
+        counter = function in _COUNTER_FUNCTIONS or (function in _AFFECTED and _named_like_counter(series))
+        first, value = window.times[0], window.values[0]
+        earlier = first - self._facts.scrape_every
+        if not (counter or function in _CHANGE_COUNTS) or not window.start_ns < earlier < first:
+            return window
+        index = bisect_left(series.times, first)
+        previous = self._previous(series, index, counter=counter)
+        if previous is None or previous[1] == value:
+            return window
+        seen, before = previous
+        what = (
+            f"went from {before:g} to {value:g} while it was missing" if index else f"first appeared with the value {value:g}"
+        )
+        self._note(series, seen, index, what)
+        if index and before < value and function not in _CHANGE_COUNTS:
+            before = value - (value - before) * (first - earlier) / (first - seen)  # the rise is spread over the whole gap
+        return replace(window, times=[earlier, *window.times], values=[before, *window.values])
+
+    def _previous(self, series: SeriesLike, index: int, *, counter: bool) -> tuple[int, float] | None:
+        """The time and the value before the sample at ``index``, if the series was missing in between."""
+        if index == 0:
+            absent_at = self._last_absent(series) if counter else None
+            return None if absent_at is None else (absent_at, 0.0)
+        if not is_stale(series.values[index - 1]):
+            return None
+        last = next((place for place in range(index - 2, -1, -1) if not is_stale(series.values[place])), None)
+        return None if last is None else (series.times[last], series.values[last])
+
+    def _last_absent(self, series: SeriesLike) -> int | None:
+        """The last successful scrape of a series' target before the series existed; None if it was not created in the run."""
+        member, born = label(series.labels, "member"), series.times[0]
+        if not member or born < self._facts.baseline[0]:
+            return None
+        scrapes = [
+            _last_success(up, born - self._facts.scrape_every // 2)
+            for up in self._storage.named("up")
+            if label(up.labels, "member") in {member, ""} and label(up.labels, "job") in {label(series.labels, "job"), ""}
+        ]
+        return max((time for time in scrapes if time is not None), default=None)
+
+    def _note(self, series: SeriesLike, seen: int, index: int, what: str) -> None:
+        self.counter = self.counter or f"{show(series.labels)} {what}, which Prometheus does not count"
+        now = series.times[index]
+        held = label(series.labels, "member") in held_during(self._facts.windows, seen, now)
+        self.certain &= held or now - seen <= _CONSECUTIVE * self._facts.scrape_every
+
+
+def _named_like_counter(series: SeriesLike) -> bool:
+    return label(series.labels, "__name__").endswith(COUNTER_ENDINGS)
+
+
+def _last_success(up: SeriesLike, by_ns: int) -> int | None:
+    earlier = range(bisect_right(up.times, by_ns) - 1, -1, -1)
+    return next((up.times[place] for place in earlier if up.values[place] == 1.0), None)

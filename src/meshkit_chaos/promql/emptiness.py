@@ -1,0 +1,116 @@
+"""Why a query returns nothing: which matcher, range or join left it without series.
+
+A comparison that filters out every series is a result. Any other empty part of a query means that nothing was measured.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from msgspec.structs import replace
+
+from meshkit_chaos.promql.evaluate import Corrections, Evaluator
+from meshkit_chaos.promql.grafana import variables_in
+from meshkit_chaos.promql.label_view import AS_STORED, LabelView
+from meshkit_chaos.promql.selection import latest
+from meshkit_chaos.promql.series import Labels, Storage
+from meshkit_chaos.promql.syntax import COMPARISONS, SET_OPERATORS, Binary, Call, Node, Selector, children, kind_of, walk
+from meshkit_chaos.slo.quantities import Duration
+
+ABSENCE_TESTS: Final = frozenset({"absent", "absent_over_time"})
+JOB_HINT: Final = "set `job` under `metrics` in the environment file"
+_MOST_VALUES: Final = 6
+
+
+def is_filter(node: Node) -> bool:
+    """Whether an operation can turn series that are present into an empty result."""
+    if isinstance(node, Binary):
+        return node.op in {"and", "unless"} or (node.op in COMPARISONS and not node.returns_bool)
+    return isinstance(node, Call) and node.function in ABSENCE_TESTS
+
+
+def measurements(node: Node) -> Iterator[Node]:
+    """The largest parts of an expression that are empty only if data is missing.
+
+    The argument of ``absent()`` and the right side of ``unless`` are left out, because the query expects them to be empty.
+    """
+    if isinstance(node, Call) and node.function in ABSENCE_TESTS:
+        return
+    operands = (node.left,) if isinstance(node, Binary) and node.op == "unless" else children(node)
+    if kind_of(node) == "vector" and all(map(_is_unfiltered, operands)) and not _is_set_operation(node):
+        # With `bool`, a comparison returns every pair that it compares.
+        yield replace(node, returns_bool=True) if isinstance(node, Binary) and is_filter(node) else node
+        yield from filter(_is_scalar_call, walk(node))
+        return
+    if _is_scalar_call(node) and _is_unfiltered(node):
+        yield node
+    for child in operands:
+        yield from measurements(child)
+
+
+def _is_scalar_call(node: Node) -> bool:
+    """``scalar()`` turns missing data into NaN, so the expression around it is not empty."""
+    return isinstance(node, Call) and node.function == "scalar"
+
+
+def _is_set_operation(node: Node) -> bool:
+    return isinstance(node, Binary) and node.op in SET_OPERATORS
+
+
+def _is_unfiltered(node: Node) -> bool:
+    return not any(is_filter(inner) or _is_set_operation(inner) for inner in walk(node))
+
+
+def why_empty(evaluator: Evaluator, node: Node, storage: Storage, at_ns: int, corrections: Corrections | None = None) -> str:
+    """Explain why a part from ``measurements`` is empty; return "" if it is not. Raises EvaluationError."""
+    if isinstance(node, Selector):
+        return _why_unselected(evaluator, node, storage, at_ns)
+    if kind_of(node) == "vector" and evaluator.part(node, storage, at_ns, corrections):
+        return ""
+    if _is_scalar_call(node) and (count := len(evaluator.part(children(node)[0], storage, at_ns, corrections))) > 1:
+        return f"scalar() gets {count} series instead of one"
+    inner = (why_empty(evaluator, child, storage, at_ns, corrections) for child in children(node))
+    if (cause := next(filter(None, inner), "")) or kind_of(node) != "vector":
+        return cause
+    return _why_no_result(node)
+
+
+def _why_no_result(node: Node) -> str:
+    """Why an operation is empty although its operands are not."""
+    if isinstance(node, Binary):
+        return f"no series on the left of '{node.op}' has the same labels as a series on the right"
+    if isinstance(node, Call) and any(kind_of(arg) == "matrix" for arg in node.args):
+        return f"the range of {node.function}() holds too few samples"
+    if isinstance(node, Call) and node.function == "histogram_quantile":
+        return "histogram_quantile() gets no series with an `le` label"
+    return "a part of the query has no value"
+
+
+def _why_unselected(evaluator: Evaluator, selector: Selector, storage: Storage, at_ns: int) -> str:
+    settings = evaluator.settings
+    if any(latest(one, at_ns - selector.offset_ns, settings) for _, one in evaluator.selections[selector].of(storage)):
+        return ""
+    present = [one.labels for one in storage.named(selector.metric) if latest(one, at_ns, settings)]
+    if not present:
+        return f"there is no series {selector}"
+    return (
+        blame_matcher(selector, present, evaluator.view) or f"{selector} has no sample from {Duration(selector.offset_ns)} ago"
+    )
+
+
+def blame_matcher(selector: Selector, series: Sequence[Labels], view: LabelView = AS_STORED) -> str:
+    """Name the first matcher that leaves none of a metric's series, and the values that exist; "" if a series is left."""
+    for place, matcher in enumerate(selector.matchers):
+        left = [labels for labels in series if view.accepts(matcher, labels)]
+        if series and not left:
+            subject = str(Selector(selector.metric, selector.matchers[:place]))
+            sentence = f"no series{f' of {subject}' if subject else ''} matches {matcher}"
+            if variables := variables_in(matcher.value):
+                return f"{sentence} ({variables[0]} is an unfilled Grafana variable)"
+            values = sorted({value for labels in series for value in view.values(labels, matcher.name) if value})
+            shown = ", ".join(f'"{value}"' for value in values[:_MOST_VALUES]) + (", …" if values[_MOST_VALUES:] else "")
+            found = f"{matcher.name} is {shown}" if values else f"there is no label {matcher.name}"
+            return f"{sentence} ({found}; {JOB_HINT})" if matcher.name == "job" and view.adds_job else f"{sentence} ({found})"
+        series = left
+    return ""

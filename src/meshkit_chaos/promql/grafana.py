@@ -1,0 +1,31 @@
+"""Grafana variables that were left in a query copied from a dashboard: ``$name``, ``${name}`` and ``[[name]]``."""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+from meshkit_chaos.promql.scan import PIECE
+
+_VARIABLE: Final = re.compile(r"(?<!\\)\$(?:[A-Za-z_]\w*|\{[A-Za-z_][^{}]*\})|\[\[[A-Za-z_]\w*(?::\w+)?\]\]", re.ASCII)
+_DURATIONS: Final = ("interval", "range", "window")
+
+
+def variables_in(text: str) -> tuple[str, ...]:
+    """The variables in a label value or in any other text. ``$1`` and an escaped ``\\$`` are not variables."""
+    return tuple(dict.fromkeys(_VARIABLE.findall(text)))
+
+
+def grafana_variables(query: str, *, in_strings: bool) -> tuple[str, ...]:
+    """The variables in the text of a query, ignoring comments."""
+    ignored = {"comment"} if in_strings else {"comment", "string", "raw"}
+    return variables_in("".join(" " if piece.lastgroup in ignored else piece[0] for piece in PIECE.finditer(query)))
+
+
+def replacement_hint(variable: str) -> str:
+    name = variable.lower().strip("${}[]")
+    if not any(word in name for word in _DURATIONS):
+        return "replace it with its value"
+    if name.endswith(("_s", "_ms")):
+        return "replace it with a number"
+    return "replace it with a duration that covers at least four scrapes, such as 5s"

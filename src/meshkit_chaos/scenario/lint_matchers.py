@@ -1,0 +1,39 @@
+"""Matchers that select nothing whatever the members export: unfilled Grafana variables, and another `job` than ours.
+
+Both are warnings, because such queries are valid PromQL.
+"""
+
+from __future__ import annotations
+
+from meshkit_chaos.promql import Matcher, Query
+from meshkit_chaos.promql.grafana import variables_in
+from meshkit_chaos.scenario.environment import EnvironmentDescription
+from meshkit_chaos.scenario.exported import Exported
+from meshkit_chaos.scenario.findings import At
+from meshkit_chaos.scenario.scrape_labels import scrape_config_of
+
+
+def lint_matchers(query: Query, environment: EnvironmentDescription | None, exported: Exported | None, *, at: At) -> None:
+    """``exported``: a member's page, which may have `job` labels of its own."""
+    lint_variables(query, at=at)
+    if environment is None or environment.metrics is None or not (jobs := set(scrape_config_of(environment).jobs.values())):
+        return
+    matchers = [(selector.metric, one) for selector in query.selectors for one in selector.matchers if one.name == "job"]
+    unmatched: dict[Matcher, None] = {}
+    for metric, matcher in matchers:
+        own = {labels["job"] for labels in exported.series.get(metric, ()) if "job" in labels} if exported else set()
+        if not any(map(matcher.matches, jobs | own)) and not variables_in(matcher.value):
+            unmatched[matcher] = None
+    for matcher in unmatched:
+        known = ", ".join(f'"{job}"' for job in sorted(jobs))
+        hint = f"write `job: {matcher.value if matcher.op == '=' else '…'}` under `metrics` in {environment.path}"
+        at.say("MC131", f"{matcher} matches no target of {environment.name} (job is {known})", hint=hint, severity="warning")
+
+
+def lint_variables(query: Query, *, at: At) -> None:
+    """A variable outside a string is a syntax error, which the parser reports."""
+    matchers = dict.fromkeys(matcher for selector in query.selectors for matcher in selector.matchers)
+    for matcher in matchers:
+        for variable in variables_in(matcher.value):
+            message = f"{variable} in {matcher} is an unfilled Grafana variable, and is matched literally"
+            at.say("MC103", message, hint="Replace it with its value, or remove the matcher.", severity="warning")

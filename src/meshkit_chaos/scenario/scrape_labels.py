@@ -1,0 +1,21 @@
+"""The target labels of an environment's members, as a Prometheus scrape configuration would define them."""
+
+from __future__ import annotations
+
+from meshkit_chaos.promql.label_view import ScrapeConfig
+from meshkit_chaos.scenario.environment import EnvironmentDescription
+
+
+def job_of(environment: EnvironmentDescription) -> str:
+    """The members' job where they are scraped directly, which includes every scenario test."""
+    return (environment.metrics.job if environment.metrics is not None else "") or environment.name
+
+
+def scrape_config_of(environment: EnvironmentDescription) -> ScrapeConfig:
+    """Members share one job. Each client and each dependency is a job of its own. Addresses are known only in a run."""
+    metrics = environment.metrics
+    if metrics is not None and metrics.external is not None:
+        return ScrapeConfig(member_label=metrics.external.member_label)
+    job = job_of(environment)
+    others = [one.name for one in environment.clients] + [one.name for one in environment.dependencies]
+    return ScrapeConfig(jobs={member.name: job for member in environment.members} | {name: name for name in others})

@@ -1,0 +1,39 @@
+"""Behind a server: targets that share a member's name, one after the other or at the same time."""
+
+from __future__ import annotations
+
+from meshkit_chaos.journal.recorder import Recorder
+from meshkit_chaos.measure.assembling import Assembler, ClockMap, Schedule
+from meshkit_chaos.measure.source import RawSeries
+from meshkit_chaos.promql import evaluate, labels_of, parse, single
+
+SECOND = 10**9
+
+
+def raw(name: str, value: float, seconds: range, **labels: str) -> RawSeries:
+    times = tuple(second * SECOND for second in seconds)
+    return RawSeries(labels_of(name, {"job": "mesh", "pod": "a", **labels}), times, (value,) * len(times))
+
+
+def recorded(*series: RawSeries) -> Recorder:
+    assembler, recorder = Assembler(Schedule(every=SECOND, lag=0, member_label="pod", members={"a": "a"}), begin=0), Recorder()
+    assembler.take(series)
+    for round_, samples in assembler.due(12 * SECOND, ClockMap(offset=0, error=0)):
+        recorder.add_timed(round_, samples)
+    return recorder
+
+
+def test_the_series_of_a_replaced_target_end() -> None:
+    """After a pod got a new address, the last values from its old address are no longer counted."""
+    old = [raw(name, 1.0, range(1, 5), instance="10.0.0.1:80") for name in ("up", "leads")]
+    new = [raw("up", 1.0, range(5, 12), instance="10.0.0.2:80"), raw("leads", 0.0, range(5, 12), instance="10.0.0.2:80")]
+    recorder = recorded(*old, *new)
+    assert [single(evaluate(parse("sum(leads)"), recorder, at * SECOND)) for at in (4, 6, 11)] == [1, 0, 0]
+
+
+def test_a_namesake_that_no_query_selects_does_not_fail_the_member() -> None:
+    """A pod of the same name and job that is down in another namespace says nothing about ours."""
+    ours = [raw(name, 1.0, range(1, 12), namespace="staging") for name in ("up", "leads")]
+    rounds = recorded(*ours, raw("up", 0.0, range(1, 12), namespace="production")).rounds_of("scrape")
+    assert rounds
+    assert not any(one.failed for one in rounds)
