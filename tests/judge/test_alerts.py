@@ -89,6 +89,7 @@ def test_an_alert_while_a_scrape_fails_without_a_fault(alert: str, expected: str
     ("alert", "expected"),
     [
         (RATIO, "good"),
+        (RATIO.replace("1s", "100ms"), "unknown"),
         ("dropped == 0", "good"),
         ("broken > 5", "good"),
         ("redy == 0", "unknown"),

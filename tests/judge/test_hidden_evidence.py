@@ -71,6 +71,13 @@ def test_a_new_counter_is_named_and_fires_an_alert() -> None:
             {"good", "bad"},
         ),
         (lambda member, at: 10 * at / S, "max(rate(x_total[1s]))", "< 11", {"good"}),
+        # Its new process has counted at the usual rate since it was started.
+        (
+            lambda member, at: 10 * (at - 7 * S if member == "m1" and at > 7 * S else at) / S,
+            "max(irate(x_total[1s]))",
+            "< 11",
+            {"good"},
+        ),
     ],
 )
 def test_only_a_real_increase_is_added(value: Value, query: str, good: str, expected: set[str]) -> None:

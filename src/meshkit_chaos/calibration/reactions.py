@@ -19,6 +19,8 @@ from meshkit_chaos.indicators import SCRAPE, Facts, Follower, IndicatorPoint, pr
 from meshkit_chaos.journal.record import FaultWindow, Record
 from meshkit_chaos.judge.indicators import every_of, near_names
 from meshkit_chaos.promql import parse
+from meshkit_chaos.promql.emptiness import blame_matcher
+from meshkit_chaos.promql.label_view import PrometheusView
 from meshkit_chaos.promql.selection import Selection
 from meshkit_chaos.scenario.probed import connect_only_probes
 from meshkit_chaos.slo import Duration, Indicator
@@ -124,10 +126,12 @@ def _unmatched(record: Record, indicator: Indicator) -> str:
     """Name the first selector of the query that matched no series in the whole run."""
     if misspelt := near_names(record, indicator.query):
         return misspelt
-    for selector in parse(indicator.query).selectors:
-        if not Selection(selector).of(record.samples):
-            matchers = ", ".join(str(matcher) for matcher in selector.matchers if matcher.name != "__name__")
-            return f"no series of this environment matches {selector.metric}{{{matchers}}}"
+    query = parse(indicator.query)
+    view = PrometheusView(query, Facts(record.entries).scrape_config)
+    for selector in query.selectors:
+        if not Selection(selector, view).of(record.samples):
+            series = [one.labels for one in record.samples.named(selector.metric)]
+            return blame_matcher(selector, series, view) or f"no series of this environment matches {selector}"
     return ""
 
 

@@ -13,11 +13,13 @@ from meshkit_chaos.promql.emptiness import ABSENCE_TESTS, blame_matcher, measure
 from meshkit_chaos.promql.evaluate import Corrections
 from meshkit_chaos.promql.inputs import valueless
 from meshkit_chaos.promql.selection import latest
-from meshkit_chaos.promql.syntax import Aggregation, Binary, Call, Node, Query, walk
+from meshkit_chaos.promql.subset import RANGE_FUNCTIONS
+from meshkit_chaos.promql.syntax import Aggregation, Binary, Call, Node, Query, operand, walk
 from meshkit_chaos.promql.value import NOTHING
 from meshkit_chaos.slo import Goodness, Indicator
 
 _MOST_SHOWN: Final = 3
+_NEED_SAMPLES: Final = RANGE_FUNCTIONS - ABSENCE_TESTS
 
 
 class Assessment(Struct, frozen=True):
@@ -56,7 +58,7 @@ class Assessor:
         if firing := evaluator.part(evaluator.query.root, storage, at_ns, corrections):
             return Assessment("bad", float(len(firing)), _firing(firing) + self._unmatched(storage, at_ns))
         gaps = self._gaps(storage, at_ns, corrections)
-        if gaps and not (self._skip and self._reads_anything(storage, at_ns)):
+        if gaps and not (self._skip and self._reads_anything(storage, at_ns, corrections)):
             return Assessment("unknown", reason=f"the alert cannot fire: {gaps[0]}")
         if not self._skip and (nan := self._exported_nan(storage, at_ns)):
             return Assessment("unknown", reason=nan)
@@ -66,7 +68,7 @@ class Assessor:
         causes = (why_empty(self._evaluator, part, storage, at_ns, corrections) for part in self._measurements)
         return list(filter(None, causes))
 
-    def _reads_anything(self, storage: Storage, at_ns: int) -> bool:
+    def _reads_anything(self, storage: Storage, at_ns: int, corrections: Corrections | None) -> bool:
         """Whether the only gaps are series that do not exist, while some other series that the query reads does."""
         evaluator = self._evaluator
         absent = {
@@ -74,7 +76,10 @@ class Assessor:
             for selector, selection in evaluator.selections.items()
             if not any(latest(one, at_ns, evaluator.settings) for _, one in selection.of(storage))
         }
-        return 0 < len(absent) < len(evaluator.selections)
+        calls = (node for node in walk(evaluator.query.root) if isinstance(node, Call) and node.function in _NEED_SAMPLES)
+        present = (call for call in calls if isinstance(operand(call), Selector) and operand(call) not in absent)
+        enough = all(evaluator.part(call, storage, at_ns, corrections) for call in present)
+        return enough and 0 < len(absent) < len(evaluator.selections)
 
     def _exported_nan(self, storage: Storage, at_ns: int) -> str:
         """A comparison drops a NaN sample, so the alert would not notice if that member were unhealthy."""

@@ -12,6 +12,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from meshkit_chaos.faults import Start
 from meshkit_chaos.indicators.assessment import Assessment, Assessor
 from meshkit_chaos.indicators.facts import Facts
 from meshkit_chaos.indicators.rounds import held_during
@@ -19,6 +20,7 @@ from meshkit_chaos.promql import Query, SeriesLike, Storage, is_stale, label, sh
 from meshkit_chaos.promql.inputs import COUNTER_ENDINGS
 from meshkit_chaos.promql.syntax import Call, walk
 from meshkit_chaos.promql.window import Window
+from meshkit_chaos.slo.probe import PROBE_SERIES
 
 _COUNTER_FUNCTIONS: Final = frozenset({"rate", "increase", "irate"})
 _DIFFERENCES: Final = frozenset({"delta", "idelta", "deriv"})
@@ -79,22 +81,36 @@ class _Corrections:
     def window(self, function: str, series: SeriesLike, window: Window) -> Window:
         """Put the previous value in front of a window that starts with a new series, or with the end of a gap."""
         counter = function in _COUNTER_FUNCTIONS or (function in _AFFECTED and _named_like_counter(series))
-        first, value = window.times[0], window.values[0]
-        earlier = first - self._facts.scrape_every
-        if not (counter or function in _CHANGE_COUNTS) or not window.start_ns < earlier < first:
+        if not (counter or function in _CHANGE_COUNTS):
             return window
+        first, value = window.times[0], window.values[0]
         index = bisect_left(series.times, first)
         previous = self._previous(series, index, counter=counter)
-        if previous is None or previous[1] == value:
+        if previous is None or previous[1] == value or first <= window.start_ns + 1:
             return window
         seen, before = previous
         what = (
             f"went from {before:g} to {value:g} while it was missing" if index else f"first appeared with the value {value:g}"
         )
         self._note(series, seen, index, what)
-        if index and before < value and function not in _CHANGE_COUNTS:
-            before = value - (value - before) * (first - earlier) / (first - seen)  # the rise is spread over the whole gap
+        earlier = max(seen, window.start_ns + 1)
+        if function in _COUNTER_FUNCTIONS and (value < before or not index):
+            seen, before = max(seen, self._restarted_at(series, first)), 0.0
+            earlier = max(seen, earlier)
+        if function not in _CHANGE_COUNTS:
+            # An even spread over the gap is the lowest peak rate that explains the increase.
+            before += (value - before) * (earlier - seen) / (first - seen)
         return replace(window, times=[earlier, *window.times], values=[before, *window.values])
+
+    def _restarted_at(self, series: SeriesLike, before_ns: int) -> int:
+        """When the undo of a fault last began to start the series' member again; the earliest time if none did."""
+        member = label(series.labels, "member")
+        restarts = (
+            one.revert_intended
+            for one in self._facts.windows
+            if any(isinstance(call, Start) and call.member == member for call in one.undo)
+        )
+        return max((time for time in restarts if time is not None and time < before_ns), default=-(2**63))
 
     def _previous(self, series: SeriesLike, index: int, *, counter: bool) -> tuple[int, float] | None:
         """The time and the value before the sample at ``index``, if the series was missing in between."""
@@ -109,7 +125,7 @@ class _Corrections:
     def _last_absent(self, series: SeriesLike) -> int | None:
         """The last successful scrape of a series' target before the series existed; None if it was not created in the run."""
         member, born = label(series.labels, "member"), series.times[0]
-        if not member or born < self._facts.baseline[0]:
+        if not member or born < self._facts.baseline[0] or label(series.labels, "__name__") in PROBE_SERIES:
             return None
         scrapes = [
             _last_success(up, born - self._facts.scrape_every // 2)

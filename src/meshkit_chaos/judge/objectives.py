@@ -77,6 +77,7 @@ def _verified(record: Record, indicator: Indicator) -> Finding:
         verdict, sentence = "inconclusive", f"it is not known whether {name} was good after the rollback: {last.reason}"
     elif last.state == "bad":
         verdict, sentence = "fail", f"{name} was not good again after the rollback: {_value(last)}, expected {indicator.band}"
+        sentence += f" ({last.reason})" if last.reason else ""
     else:
         verdict, sentence = "pass", f"{name} was good again after the rollback: {_value(last)}"
     return Finding(
