@@ -45,13 +45,13 @@ PARAMETERS: dict[str, dict[str, ParameterValue]] = {
     "bandwidth": {"rate": "64kbit"},
     "port-blocked": {"port": "gossip"},
 }
-MEMBERS = """
+MEMBERS = f"""
 version: 1
 name: members
 kind: process
 clock: wall
-members: {count: 2, name: "node-${index}"}
-command: [sleep, "300"]
+members: [node-1, node-2]
+command: [{sys.executable}, -IS, -c, "import select, time\\nwhile time.time(): select.select([], [], [], 0.05)"]
 """
 UNFELT = {"bandwidth", "dns-failure"}
 """What the simulated mesh cannot feel: its packets have no size and no names to resolve."""

@@ -5,9 +5,13 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from virtual_runs import document, run_virtual, scenario_text
+from virtual_runs import Staged, document, run_virtual, scenario_text
 
+from meshkit_chaos.environments.kinds.simulated.environment import Misbehaviour
+from meshkit_chaos.faults import LeverName
 from meshkit_chaos.journal import events as ev
+from meshkit_chaos.judge.machine import shortages
+from meshkit_chaos.measure.staged_machine import Load, StagedMachine
 
 WRITES = """
 version: 1
@@ -74,3 +78,46 @@ def test_a_member_shows_one_wrong_certificate_at_a_time(tmp_path: Path) -> None:
         assert ran.verdict.verdict == "pass", ran.verdict.findings
         old, foreign, slow = (event.members for _, event in ran.record.of(ev.FaultIntended))
         assert (old != foreign, len(slow)) == (True, 3)
+
+
+@pytest.mark.parametrize(
+    ("fault", "load", "blamed"),
+    [
+        ("cpu-pressure, with: {share: 50%}", Load(others=0.95), set()),
+        ("io-pressure, with: {operations: 20}", Load(swapping=0.9), set()),
+        ("memory-pressure, with: {left: 8mb}", Load(swapping=0.9, free=0.1), set()),
+        ("io-pressure, with: {operations: 20}", Load(others=0.95), {"processor"}),
+        ("cpu-pressure, with: {share: 50%}", Load(host=0.5), {"processor"}),
+    ],
+)
+def test_waiting_that_a_limit_causes_is_not_blamed_on_the_machine(
+    tmp_path: Path, fault: str, load: Load, blamed: set[str]
+) -> None:
+    """A shortage of another resource still is, and so is CPU time that the host takes away."""
+    held: list[ev.AnyEvent] = []
+    staged = Staged(
+        machine=lambda clock: StagedMachine(clock, lambda _: load if len(held) == 1 else Load()),
+        interfere=lambda _, entry: (
+            held.append(entry.event) if isinstance(entry.event, ev.FaultInjected | ev.RevertDone) else None
+        ),
+    )
+    steps = f"[{{fault: {fault}, target: {{count: 1}}, hold: 5s}}]"
+    text = document(scenario_text(steps=steps, objectives="[{stay: one-leader, during: hold}]"))
+    assert {one.resource for one in shortages(run_virtual(tmp_path / "run", text, staged=staged).record)} == blamed
+
+
+def test_a_start_that_pressure_prevents_is_repeated_when_that_is_lifted(tmp_path: Path) -> None:
+    """The revert of the kill does not fail, and the member runs in the end."""
+    broken: dict[LeverName, Misbehaviour] = {"start": "raises"}
+
+    def mend(_: Staged, entry: ev.Entry) -> None:
+        if isinstance(entry.event, ev.RevertIntended) and entry.event.node == "short":
+            broken.clear()
+
+    target = "target: {names: [node-2]}"
+    steps = (
+        f"[{{fault: descriptors, id: short, {target}}}, {{fault: kill, {target}, hold: 1s}}, {{wait: 2s}}, {{revert: short}}]"
+    )
+    text = document(scenario_text(steps=steps, objectives="[{stay: one-leader, during: hold}]"))
+    ran = run_virtual(tmp_path / "run", text, staged=Staged(misbehaviour=broken, interfere=mend))
+    assert ran.verdict.verdict == "pass", ran.verdict.findings

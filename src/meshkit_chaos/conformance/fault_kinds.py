@@ -6,7 +6,7 @@ from meshkit_chaos.conformance.case import Broken, Case
 from meshkit_chaos.environments.protocol import Environment
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import Aim, Effect, LeverCall, States, lever_name
-from meshkit_chaos.run.acting import refuse_strays
+from meshkit_chaos.faults.strays import refuse_strays
 from meshkit_chaos.slo.codec import decode, encode
 
 

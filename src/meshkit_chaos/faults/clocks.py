@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from meshkit_chaos.faults.conditions import MovedClock, Reading
+from meshkit_chaos.faults.conditions import UNOBSERVABLE, MovedClock, Reading
 from meshkit_chaos.faults.fault import Aim, Fault
 from meshkit_chaos.faults.imposing import imposed, imposing, lifting
 from meshkit_chaos.faults.parameters import Parameter
@@ -37,6 +37,8 @@ def _lack(_aim: Aim, reading: Reading) -> str | None:
     figures = reading.figures
     if outside := figures["processes outside"]:
         return f"{outside:g} of its processes go by the machine's clock"
+    if UNOBSERVABLE in figures:
+        return "it is out of file descriptors, without which libfaketime gives it the machine's time"
     ahead, asked = figures["seconds ahead"], figures["seconds ahead as asked"]
     if abs(ahead - asked) > _NEAR_S:
         return f"its clock is ahead by {ahead:.3f} s; expected {asked:.3f} s"
@@ -46,6 +48,11 @@ def _lack(_aim: Aim, reading: Reading) -> str | None:
     return None
 
 
+def _never_read(_aim: Aim, reading: Reading) -> str | None:
+    return None if reading.figures["processes that read it"] else "none of its processes has read the moved clock"
+
+
+_READ: Final = "a process of the member has read the moved clock"
 _NO_CLOCK: Final = "it has the machine's clock, and only members have clocks of their own"
 CLOCK_JUMP: Final = Fault(
     kind="clock-jump",
@@ -55,7 +62,9 @@ CLOCK_JUMP: Final = Fault(
     pulls=("move-clock",),
     undone_by=("lift", "start"),
     effect=imposed("move-clock", _lack),
-    effect_doc="a program that is started with the member's clock has the time that was asked for",
+    effect_doc="the member's clock has the requested time, and all its processes use that clock",
+    toll=imposed("move-clock", _never_read),
+    toll_doc=_READ,
     example="- fault: clock-jump\n  target: {role: leader}\n  with: {by: 1h, direction: forward}\n  hold: 10s",
     parameters=(
         Parameter(name="by", type="duration", minimum=0.1, doc="How far it jumps."),
@@ -79,7 +88,9 @@ CLOCK_SKEW: Final = Fault(
     pulls=("move-clock",),
     undone_by=("lift", "start"),
     effect=imposed("move-clock", _lack),
-    effect_doc="a program that is started with the member's clock has a clock that is off, and runs, as was asked for",
+    effect_doc="the member's clock has the requested offset and speed, and all its processes use that clock",
+    toll=imposed("move-clock", _never_read),
+    toll_doc=_READ,
     example="- fault: clock-skew\n  target: {role: leader}\n  with: {drift: 20%, direction: fast}\n  hold: 10s",
     parameters=(
         Parameter(

@@ -30,6 +30,8 @@ WrongCertificate = Literal["expired", "rotated", "wrong-name", "other-authority"
 SERVED: Final = "new handshakes get it"
 REFUSAL: Final = "OpenSSL's reason against it"
 """Figures of a certificate: 1 where it is served, and the number of the reason why clients refuse it, 0 where they do not."""
+UNOBSERVABLE: Final = "unobservable"
+"""A reading with this figure is evidence neither for nor against the condition, as when its check got no answer."""
 
 
 class DescriptorLimit(Struct, frozen=True, kw_only=True, tag_field="condition", tag="limit-descriptors"):
@@ -119,6 +121,21 @@ def condition_name(condition: Condition) -> ConditionName:
     """The name of the lever that imposes it."""
     name: ConditionName = condition.__struct_config__.tag  # type: ignore[assignment]  # each tag is one of the names: a test holds it
     return name
+
+
+def may_override(other: Condition, limit: Condition) -> bool:
+    """Whether ``other`` limits the same resource and may be stricter. Of limits in different units, either may be."""
+    match other, limit:
+        case (CpuLimit(share=theirs), CpuLimit(share=ours)):
+            return theirs < ours
+        case (DescriptorLimit(more=less), DescriptorLimit(more=more)) | (DiskFill(left=less), DiskFill(left=more)):
+            return less < more
+        case (MemoryLimit() as first, MemoryLimit() as second):
+            return first.more < second.more or first.growth < second.growth
+        case (IoLimit() as slower, IoLimit() as faster):
+            return slower.size < faster.size or slower.operations < faster.operations
+        case _:
+            return False
 
 
 class Reading(Struct, frozen=True, kw_only=True):

@@ -104,8 +104,10 @@ class Fault:
 
     ``inject`` and ``revert`` give the lever calls of an aim; ``pulls`` and ``undone_by`` say which levers those may be. Revert
     is right after a fault that was only half injected, and when it is done twice.
-    ``effect`` must be seen of every target soon after the injection; ``toll``, where there is one, before it is undone: what
-    can only be told over time (that one packet of a hundred was lost).
+    ``effect`` must be seen of every target soon after the injection; ``toll``, where there is one, at some time before it
+    is undone: that the member met the limit, or that one packet of a hundred was lost. ``proof.py`` collects both.
+    ``toll_may_be_missed``: nothing counts the toll, so the member may have paid it unseen.
+    ``asks_member``: the effect is seen only in the member's answers, which another fault may suppress.
     ``check`` refuses (ValueError) parameters that do not go together, whatever the mesh is.
     ``momentary`` faults are over once injected (a restart): holding them means nothing. ``by_identity``: the effect is that
     another process is there, which only an environment that tells processes apart can see.
@@ -130,6 +132,8 @@ class Fault:
     check: Callable[[Aim], object] | None = None
     toll: Effect | None = None
     toll_doc: str = ""
+    toll_may_be_missed: bool = False
+    asks_member: bool = False
     momentary: bool = False
     by_identity: bool = False
     in_turn: bool = False

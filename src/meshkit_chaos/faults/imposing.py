@@ -32,14 +32,17 @@ def lifting(name: ConditionName, *, may_end_it: bool = False) -> Calls:
     return calls
 
 
-def imposed(name: ConditionName, lack: Lack = lambda _aim, _reading: None) -> Effect:
-    """An effect that is seen once the condition is in force, and nothing is missing of what was measured of it."""
+def imposed(name: ConditionName, lack: Lack = lambda _aim, _reading: None, *, unless_dead: bool = True) -> Effect:
+    """An effect that is seen once the condition is in force, and nothing is missing of what was measured of it.
+
+    ``unless_dead``: a member that died under the condition needs no measurement. False if the figures outlive the member.
+    """
 
     def effect(aim: Aim, member: str, before: States, after: States) -> str | None:
         reading = after[member].conditions.get(aim.node)
         if reading is None or reading.lever != name:
             return f"{name} is not in force on the member" if after[member].up else "the member is down"
-        if not after[member].up:  # it may have died of it; where it is started again, it is under it again
+        if not after[member].up and (unless_dead or not reading.figures):  # it may have died of it
             return None if before[member].up else "the member was down before"
         return lack(aim, reading)
 

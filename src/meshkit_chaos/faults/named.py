@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from meshkit_chaos.faults.conditions import NamedLever
+from meshkit_chaos.faults.conditions import UNOBSERVABLE, NamedLever, Reading
 from meshkit_chaos.faults.fault import Aim, Fault
 from meshkit_chaos.faults.imposing import imposed, imposing
 from meshkit_chaos.faults.levers import LeverCall, Lift
@@ -18,6 +18,10 @@ def _undone(aim: Aim) -> tuple[LeverCall, ...]:
     return tuple(Lift(member=member, condition="named-lever", layer=aim.node, named=name) for member in aim.targets)
 
 
+def _unanswered(_aim: Aim, reading: Reading) -> str | None:
+    return "the lever's check got no answer" if UNOBSERVABLE in reading.figures else None
+
+
 LEVER: Final = Fault(
     kind="lever",
     summary="Pull a lever of your own, which the environment's document describes below `named_levers`: a command that does "
@@ -26,12 +30,13 @@ LEVER: Final = Fault(
     revert=_undone,
     pulls=("named-lever",),
     undone_by=("lift",),
-    effect=imposed("named-lever"),
+    effect=imposed("named-lever", _unanswered),
     effect_doc="the lever's check holds, and did not before",
     example="- fault: lever\n  target: {count: 1}\n  with: {name: drained}\n  hold: 5s",
     parameters=_WHICH,
     silences=False,
     may_end=True,
+    asks_member=True,
 )
 ACT: Final = Fault(
     kind="act",
@@ -41,12 +46,13 @@ ACT: Final = Fault(
     revert=_undone,
     pulls=("named-lever",),
     undone_by=("lift",),
-    effect=imposed("named-lever"),
+    effect=imposed("named-lever", _unanswered),
     effect_doc="the lever's check holds, and did not before",
     example="- fault: act\n  target: {role: leader}\n  with: {name: switchover}",
     parameters=_WHICH,
     silences=False,
     may_end=True,
+    asks_member=True,
     momentary=True,
 )
 

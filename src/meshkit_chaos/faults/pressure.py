@@ -24,8 +24,11 @@ _CLOSED_SINCE: Final = 0.1
 
 def _out_of_files(aim: Aim, reading: Reading) -> str | None:
     at_most, is_open = reading.figures["open files at most"], reading.figures["open files"]
-    if at_most - is_open <= max(2, aim.integer("left") * _CLOSED_SINCE):
+    left = aim.integer("left")
+    if reading.figures["refusals"] or (left and at_most - is_open <= left * _CLOSED_SINCE):
         return None
+    if not left:
+        return "it was never seen to want another file or connection; give it a client or a probe that connects"
     return f"it has {is_open:g} files and connections open and may have {at_most:g}: it wanted no more; leave it fewer"
 
 
@@ -39,7 +42,8 @@ DESCRIPTORS: Final = Fault(
     effect=imposed("limit-descriptors", _fewer_files),
     effect_doc="the limit is in force on the member's processes, and lower than theirs",
     toll=imposed("limit-descriptors", _out_of_files),
-    toll_doc="it has as many open as it may",
+    toll_doc="it used up the descriptors that it was left, or was refused one",
+    toll_may_be_missed=True,
     example="- fault: descriptors\n  target: {count: 1}\n  with: {left: 0}\n  hold: 10s",
     parameters=(
         Parameter(
@@ -86,7 +90,7 @@ CPU_PRESSURE: Final = Fault(
     undone_by=("lift", "start"),
     effect=imposed("limit-cpu", _limited),
     effect_doc="all processes of the member are limited",
-    toll=imposed("limit-cpu", _starved),
+    toll=imposed("limit-cpu", _starved, unless_dead=False),
     toll_doc="it wanted more time than it got, and got at most its share",
     example="- fault: cpu-pressure\n  target: {role: leader}\n  with: {share: 2%}\n  hold: 10s",
     parameters=(
@@ -114,6 +118,16 @@ def _filled(aim: Aim, reading: Reading) -> str | None:
     return None if left <= wanted + 8 * _BLOCK else f"{size_text(left)} are left on its disk, not {size_text(wanted)}"
 
 
+def _out_of_space(aim: Aim, reading: Reading) -> str | None:
+    del aim
+    then, now = reading.figures["left then"], reading.figures["left now"]
+    if reading.figures["refusals"] or (then and now <= min(8 * _BLOCK, then / 8)):
+        return None
+    if not now:
+        return "it was never seen to want more space on its full disk; give it something to write"
+    return f"it never ran out of space: {size_text(now)} of {size_text(then)} are still free; leave it less"
+
+
 DISK_FULL: Final = Fault(
     kind="disk-full",
     summary="Fill the member's own disk, as logs or a forgotten dump would; revert makes room, and starts a member that ended.",
@@ -123,6 +137,9 @@ DISK_FULL: Final = Fault(
     undone_by=("lift", "start"),
     effect=imposed("fill-disk", _filled),
     effect_doc="room was taken from its disk, and no more than that is left",
+    toll=imposed("fill-disk", _out_of_space),
+    toll_doc="it used up the space that it was left, or was refused a write",
+    toll_may_be_missed=True,
     example="- fault: disk-full\n  target: {role: leader}\n  hold: 10s",
     parameters=(
         Parameter(
@@ -213,19 +230,22 @@ def _slowed(aim: Aim, reading: Reading) -> str | None:
 
 _BURST: Final = {"bytes": 2.0**21, "operations": 4.0}
 """What may be under way when a limit comes, or is let through at once."""
-_WANTED: Final = 0.5
+_SATURATED: Final = 0.9
 
 
 def _waited(aim: Aim, reading: Reading) -> str | None:
-    """Who is held back uses up what there is, or nearly so: of requests that wait the kernel tells nothing."""
-    seconds, wanted = reading.figures["seconds"], _io(aim)
+    """The kernel does not count throttled requests: a thread must be seen waiting, or the limit be used up for a while."""
+    figures, wanted = reading.figures, _io(aim)
+    seconds = figures["seconds"]
     for name, most in wanted.items():
-        if reading.figures[name] * seconds > most * (seconds + 1) + _BURST[name]:
-            return f"its disk did {reading.figures[name]:.0f} {name} a second, more than {most}"
-    if all(reading.figures[name] < most * _WANTED for name, most in wanted.items()):
-        told = " and ".join(f"{reading.figures[name]:.0f} {name}" for name in wanted)
-        return f"it was never held back: it wanted only {told} a second; give it less"
-    return None
+        if figures[name] * seconds > most * (seconds + 1) + _BURST[name]:
+            return f"its disk did {figures[name]:.0f} {name} a second, more than {most}"
+    limits = {name: figures[f"{name} at most"] for name in _BURST if figures[f"{name} at most"]}
+    saturated = any(figures[name] >= most * _SATURATED and figures[name] * seconds > most for name, most in limits.items())
+    if figures["threads waiting"] or (saturated and seconds >= 1):
+        return None
+    told = " and ".join(f"{figures[name]:.0f} {name}" for name in wanted)
+    return f"it was never held back: it wanted only {told} a second; give it less"
 
 
 def _io(aim: Aim) -> dict[str, int]:
@@ -244,8 +264,8 @@ IO_PRESSURE: Final = Fault(
     check=lambda aim: one_of(aim, "rate", "operations"),
     effect=imposed("limit-io", _slowed),
     effect_doc="all processes of the member are limited on its disk",
-    toll=imposed("limit-io", _waited),
-    toll_doc="its disk did as much as it was let, and no more",
+    toll=imposed("limit-io", _waited, unless_dead=False),
+    toll_doc="it had to wait for its disk, which did no more than the limit",
     example="- fault: io-pressure\n  target: {role: leader}\n  with: {operations: 2}\n  hold: 10s",
     parameters=(
         Parameter(

@@ -227,12 +227,28 @@ def _bit(record: Record, node: InjectNode, window: FaultWindow | None) -> Findin
     blunt = [event for _, event in seen if not event.bit]
     if blunt:
         told = listed(f"{event.member}: {event.detail}" for event in blunt)
+        if _toll_may_be_missed(record, window):
+            return assumption(name, "inconclusive", f"{node.step.fault} ({node.id}) is not proved on {told}", evidence)
         return assumption(name, "invalid", f"the fault did not bite: {node.step.fault} ({node.id}) on {told}", evidence)
     unseen = sorted(set(window.members) - {event.member for _, event in seen})
     if unseen or not window.members:
         told = listed(unseen) if unseen else "any member: it had none"
         return assumption(name, "invalid", f"no effect of {node.step.fault} ({node.id}) was observed on {told}", evidence)
     return assumption(name, "pass", f"{node.step.fault} ({node.id}) bit {listed(window.members)}", evidence)
+
+
+def _toll_may_be_missed(record: Record, window: FaultWindow) -> bool:
+    """Whether the member may have met its limit unseen, and an indicator turned bad meanwhile.
+
+    The kernel counts neither refused descriptors nor refused writes. Such a run cannot pass, but a failure in it stands.
+    """
+    finished = record.last(ev.RunFinished)
+    if window.fault not in CATALOGUE or not CATALOGUE[window.fault].toll_may_be_missed:
+        return False
+    if finished is None or finished[1].outcome != "completed" or window.revert_intended is None:
+        return False
+    changes = record.of(ev.IndicatorChanged)
+    return any(event.state == "bad" and window.intended <= entry.t <= window.revert_intended for entry, event in changes)
 
 
 def _ended_early(record: Record, window: FaultWindow) -> list[tuple[ev.Entry, ev.EffectObserved]]:

@@ -13,8 +13,9 @@ from dataclasses import dataclass
 from itertools import pairwise
 from typing import Final, Literal
 
+from meshkit_chaos.faults import CATALOGUE, LeverName
 from meshkit_chaos.journal.machine_series import DISK, HELD_UP, MACHINE, MEMORY, PROCESSOR, WAITED
-from meshkit_chaos.journal.record import Record
+from meshkit_chaos.journal.record import Record, fault_windows
 from meshkit_chaos.promql.series import Series, label
 
 Resource = Literal["processor", "memory", "disk"]
@@ -33,6 +34,15 @@ SCARCE: Final = 0.10
 """Of its memory, so little that was free or could be freed."""
 WAITING: Final[Mapping[Resource, float]] = {"processor": 0.2, "memory": 0.1, "disk": 0.5}
 """For so much of the time somebody waited."""
+_WAITS_CAUSED: Final[Mapping[LeverName, tuple[Resource, ...]]] = {
+    "limit-cpu": ("processor",),
+    "limit-memory": ("memory", "disk"),
+    "limit-io": ("disk",),
+    "fill-disk": ("disk",),
+}
+"""What a limited member waits for. The kernel counts that like any other wait. Reclaimed pages are read from disk again."""
+_BACKLOG_NS: Final = 10**9
+"""How long after a limit is lifted a member may still work off what it could not do."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -75,7 +85,7 @@ def shortages(record: Record) -> tuple[Shortage, ...]:
 def _joined(record: Record) -> Iterator[Shortage]:
     found: dict[Resource, Shortage] = {}
     for look in looks(record):
-        for resource, reason in _short_of(look):
+        for resource, reason in _short_of(look, limited=_limited(record, look)):
             last = found.get(resource)
             if last is not None and last.end == look.start:
                 found[resource] = Shortage(resource=resource, start=last.start, end=look.end, reason=last.reason)
@@ -86,23 +96,36 @@ def _joined(record: Record) -> Iterator[Shortage]:
     yield from found.values()
 
 
-def _short_of(look: MachineLook) -> Iterator[tuple[Resource, str]]:
+def _limited(record: Record, look: MachineLook) -> frozenset[Resource]:
+    """The resources that a fault made members wait for during a look."""
+    return frozenset(
+        resource
+        for window in fault_windows(record)
+        if window.fault in CATALOGUE and window.intended < look.end
+        if window.reverted is None or look.start < window.reverted + _BACKLOG_NS
+        for lever in CATALOGUE[window.fault].pulls
+        for resource in _WAITS_CAUSED.get(lever, ())
+    )
+
+
+def _short_of(look: MachineLook, *, limited: frozenset[Resource]) -> Iterator[tuple[Resource, str]]:
+    """Waiting for a ``limited`` resource is the fault's effect, and no evidence against the machine."""
     if look.stolen >= STOLEN:
         yield "processor", f"the host took {look.stolen:.0%} of its processor time away"
-    elif look.own is not None and look.others >= max(TAKEN, look.own) and _held_up(look):
+    elif "processor" not in limited and look.own is not None and look.others >= max(TAKEN, look.own) and _held_up(look):
         yield "processor", f"others used {look.others:.0%} of its processor time, the members {look.own:.0%}"
     if look.own is None:
         return
-    if look.theirs.get("memory") and _waited(look, "memory"):
+    if "memory" not in limited and look.theirs.get("memory") and _waited(look, "memory"):
         yield "memory", f"somebody waited for memory for {look.waiting['memory']:.0%} of the time, and others had most of it"
-    if look.theirs.get("disk") and _waited(look, "disk"):
+    if "disk" not in limited and look.theirs.get("disk") and _waited(look, "disk"):
         yield "disk", f"somebody waited for a disk for {look.waiting['disk']:.0%} of the time, and others used it most"
 
 
 def too_many(record: Record) -> str:
     """That the members themselves kept the machine busy and each other waiting, and how many of them it carries; or nothing."""
     busy = [look for look in looks(record) if look.own is not None and look.idle <= IDLE and look.own > look.others]
-    held_up = [look for look in busy if _held_up(look)]
+    held_up = [look for look in busy if _held_up(look) and "processor" not in _limited(record, look)]
     members = len(record.started.plan.capabilities.members) if record.started is not None else 0
     if not held_up or not members:
         return ""

@@ -27,6 +27,7 @@ _BUSY: Final = (0, 1, 2, 5, 6)
 """Of the first line of ``/proc/stat``: user, nice, system, and interrupts of both kinds."""
 _IDLE: Final = (3, 4)
 _STOLEN: Final = 7
+_SECTOR: Final = 512
 
 
 class MachineSource(Protocol):
@@ -122,7 +123,14 @@ class LocalMachine:
 
     def _disk(self) -> list[Sample]:
         said = _table(self._read("vmstat"))
-        return [_sample(DISK, "of", "all", (said["pgpgin"] + said["pgpgout"]) * 1024)]
+        return [_sample(DISK, "of", "all", (said["pgpgin"] + said["pgpgout"]) * 1024 - self._looped())]
+
+    def _looped(self) -> int:
+        """Bytes through loop devices, such as a member's own disk. The kernel counts them again on the disk underneath."""
+        with suppress(OSError):
+            rows = (line.split() for line in self._read("diskstats").splitlines())
+            return sum((int(row[5]) + int(row[9])) * _SECTOR for row in rows if row[2].removeprefix("loop").isdecimal())
+        return 0
 
     def _of_members(self) -> list[Sample]:
         """What each used since the last look is added up, so that one that ended does not take its share back."""

@@ -6,16 +6,20 @@ import asyncio
 import contextlib
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import Final, Protocol
 
 from meshkit_chaos.clock import Clock
 from meshkit_chaos.environments.protocol import Environment, PullsTogether
 from meshkit_chaos.errors import ChaosError, EnvironmentProblem
-from meshkit_chaos.faults import CATALOGUE, Aim, Effect, Fault, LeverCall, MemberState, Shape, Start, lever_name
+from meshkit_chaos.faults import CATALOGUE, Aim, LeverCall, MemberState
+from meshkit_chaos.faults.proof import InjectionProof
+from meshkit_chaos.faults.strays import refuse_strays
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.plan import AdjustNode, InjectNode, Plan, candidates_of, draw, named_by, set_apart, target_words, wanted
 from meshkit_chaos.run import commands as do
 from meshkit_chaos.run.noticing import noticing
+from meshkit_chaos.run.overlapping import ActiveInjections
 from meshkit_chaos.run.undoing import changed, compared, not_running, undo
 from meshkit_chaos.scenario.kinds.table import kind_of
 from meshkit_chaos.scenario.model import FaultStep, Target
@@ -27,7 +31,8 @@ _ROLE_TIMEOUT: Final = Duration(500 * 10**6)
 _EFFECT_WITHIN_NS: Final = 10**9
 _LOOK_EVERY_S: Final = 0.02
 _RETRY_EVERY_S: Final = 0.2
-_TOLL_WITHIN_S: Final = 1.0
+_LOOK_WITHIN_S: Final = 1.0
+_TOLL_WITHIN_S: Final = 3.0
 _LATE_LOOK_EVERY_S: Final = 1.0
 
 
@@ -52,11 +57,12 @@ class Actor:
         self._doubtful: set[str] = set()
         self._first_hit: dict[str, tuple[str, ...]] = {}
         self._holding: set[str] = set()
+        self._active = ActiveInjections(environment)
 
     @property
     def touched(self) -> frozenset[str]:
         """The members that any injection was meant for."""
-        return frozenset(member for one in self._injections.values() for member in one.aim.targets)
+        return frozenset(member for one in self._injections.values() for member in one.intent.members)
 
     async def inject(self, command: do.Inject) -> None:
         """Resolve, announce, pull the levers, look whether it bit. Never raises; every ending is a fact."""
@@ -64,54 +70,76 @@ class Actor:
         assert isinstance(node, InjectNode)
         limit = self._lever_time(1)
         try:
-            before = await self._environment.observe()
+            before = await self._observe()
             members, roles = await self._resolve(node, command, down=self._down(before, command))
             injection = self._intend(node, members, before, roles)
             limit = self._lever_time(len(injection.intent.calls))
             calls = injection.intent.calls
-            async with noticing(self._environment, self._clock, calls, instead_of=before) as running:
-                await self._pull(calls, limit, lasting=_held_for(node.step, node.deadline))
+            with self._active.changing(members):
+                async with noticing(self._environment, self._clock, calls, instead_of=before) as running:
+                    await self._pull(calls, limit, lasting=_held_for(node.step, node.deadline))
         except (ChaosError, TimeoutError) as error:
             self._fact(ev.FaultFailed(node=node.id, reason=_say(error, limit)))
             return
         self._fact(ev.FaultInjected(node=node.id, running=running.since))
-        await self._settle(node.id, node.id, injection)
+        await self._settle(node.id, node.id)
 
-    async def _settle(self, node: str, held: str, injection: _Injection) -> None:
-        """Look whether it bites; from then on it must go on doing so until it is undone."""
-        reason = await self._look(held, injection)
-        if not reason:
-            self._doubtful.discard(held)
-            self._injections[held] = injection
-            if not injection.fault.momentary:
-                self._holding.add(held)
-        self._tell(do.InjectionSettled(node, reason))
+    async def _settle(self, node: str, held: str) -> None:
+        """Wait for the effect of the injection ``held``. From then on it must last until the revert."""
+        proof = self._injections[held].proof
+        within = self._plan.environment.lever_timeout.ns if self._remote else _EFFECT_WITHIN_NS
+        until = self._clock.monotonic_ns() + within
+        while True:
+            try:
+                await self._observe()
+            except EnvironmentProblem as error:
+                missing = dict.fromkeys(proof.members, f"it could not be observed: {error.message}")
+            else:  # an effect that another fault hides is confirmed later, or reported missing at the revert
+                missing = {name: one.no_effect for name, one in proof.members.items() if one.confirmed or not one.hidden}
+            if not any(missing.values()) or self._clock.monotonic_ns() >= until:
+                break
+            await asyncio.sleep(_LOOK_EVERY_S)
+        self._record_effect(held, missing, proof.fault.effect_doc)
+        if failed := _listed(missing):
+            self._tell(do.InjectionSettled(node, f"the fault {proof.fault.kind} did not bite ({failed})"))
+            return
+        self._doubtful.discard(held)
+        self._holding.add(held)
+        self._tell(do.InjectionSettled(node, ""))
 
     async def adjust(self, node_id: str) -> None:
         """Change what is injected, as a ramp says: announce, pull the levers, look whether it still bites. Never raises."""
         node = next(node for node in self._plan.nodes if node.id == node_id)
         assert isinstance(node, AdjustNode)
-        injection = self._injections[node.injection]
+        proof = self._injections[node.injection].proof
+        if any(self._active.proofs[one].toll for one in self._holding):
+            await self._seen_soon()  # the change resets the counters that show a toll
         self._holding.discard(node.injection)
-        changed = replace(injection, aim=replace(injection.aim, parameters=node.step.parameters))
-        calls = changed.fault.inject(changed.aim)
+        aim = replace(proof.aim, parameters=node.step.parameters)
+        calls = proof.fault.inject(aim)
         limit = self._lever_time(len(calls))
         try:
             self._fact(ev.AdjustIntended(node=node.id, injection=node.injection, calls=calls), sync=True)
-            await self._pull(calls, limit, lasting=_held_for(node.step, changed.aim.lasting))
+            with self._active.changing(aim.targets):
+                proof.adjust(aim)
+                await self._pull(calls, limit, lasting=_held_for(node.step, aim.lasting))
         except (ChaosError, TimeoutError) as error:
             self._fact(ev.FaultFailed(node=node.id, reason=_say(error, limit)))
             return
         self._fact(ev.AdjustDone(node=node.id))
-        await self._settle(node.id, node.injection, changed)
+        await self._settle(node.id, node.injection)
 
     async def _pull(self, calls: tuple[LeverCall, ...], limit: Duration, *, lasting: Duration) -> None:
+        until = self._clock.monotonic_ns() + limit.ns
         async with asyncio.timeout(limit.seconds):
             if isinstance(self._environment, PullsTogether):
                 await self._environment.pull_together(calls, lasting=lasting)
                 return
             for call in calls:
-                await self._environment.pull(call)
+                await self._pull_one(call, until=until)
+
+    async def _pull_one(self, call: LeverCall, *, until: int) -> None:
+        await self._active.pull(call, within_s=(until - self._clock.monotonic_ns()) / 1e9)
 
     def _down(self, seen: dict[str, MemberState], command: do.Inject) -> frozenset[str]:
         """Members that are out of service although no fault of this run holds them."""
@@ -204,75 +232,64 @@ class Actor:
             undo=undo_calls,
             deadline=self._clock.monotonic_ns() + node.deadline.ns,
         )
-        injection = self._injections[node.id] = _Injection(fault=fault, aim=aim, intent=intent, before=before)
+        proof = self._active.proofs[node.id] = InjectionProof(
+            fault, aim, before, tolls=kind_of(self._plan.environment).tells_tolls
+        )
+        injection = self._injections[node.id] = _Injection(proof=proof, intent=intent, before=before)
         self._doubtful.add(node.id)
         self._fact(intent, sync=True)
         return injection
 
-    async def _look(self, node: str, injection: _Injection) -> str:
-        """Observe each member until the effect is seen; say why not, where it is not."""
-        within = self._plan.environment.lever_timeout.ns if self._remote else _EFFECT_WITHIN_NS
-        until = self._clock.monotonic_ns() + within
-        while True:
-            missing = await self._missing(injection, injection.fault.effect)
-            if not any(missing.values()) or self._clock.monotonic_ns() >= until:
-                break
-            await asyncio.sleep(_LOOK_EVERY_S)
-        return self._tell_effect(node, injection, missing, injection.fault.effect_doc)
-
-    def _tell_effect(self, node: str, injection: _Injection, missing: dict[str, str | None], seen: str) -> str:
-        for member, wrong in missing.items():
-            self._fact(ev.EffectObserved(node=node, member=member, bit=not wrong, detail=wrong or seen))
-        failed = [f"{member}: {wrong}" for member, wrong in missing.items() if wrong]
-        return f"the fault {injection.fault.kind} did not bite ({'; '.join(failed)})" if failed else ""
-
-    async def _missing(self, injection: _Injection, effect: Effect) -> dict[str, str | None]:
-        """What is missing of the effect on each member; an effect that could not be seen is missing."""
-        aim, before = injection.aim, injection.before
-        try:
-            after = await self._environment.observe()
-        except EnvironmentProblem as error:
-            return dict.fromkeys(aim.targets, f"it could not be observed: {error.message}")
-        return {member: effect(aim, member, before, after) for member in aim.targets}
-
-    async def _look_back(self, node: str) -> None:
-        """What can only be told of the whole time that a fault was held, looked at before it is undone; never for long."""
-        injection = self._injections[node]
-        if injection.fault.toll is None or not kind_of(self._plan.environment).tells_tolls:
-            with contextlib.suppress(TimeoutError, EnvironmentProblem):  # then those count that looked while it was held
-                async with asyncio.timeout(_TOLL_WITHIN_S):
-                    self.look_again(self.holding & {node}, await self._environment.observe())
-            return
-        within_s = _TOLL_WITHIN_S + kind_of(self._plan.environment).acts_late_by(self._plan.environment).seconds
-        try:
-            async with asyncio.timeout(within_s):
-                missing = await self._missing(injection, injection.fault.toll)
-        except TimeoutError:
-            missing = dict.fromkeys(injection.aim.targets, f"it could not be observed within {within_s:g} s")
-        self._tell_effect(node, injection, missing, injection.fault.toll_doc)
+    async def _observe(self) -> dict[str, MemberState]:
+        """Observe the members; every observation is evidence for all injections. Raises EnvironmentProblem."""
+        revision = self.revision
+        seen = await self._environment.observe()
+        self.look_again(revision, seen)
+        return seen
 
     @property
-    def holding(self) -> frozenset[str]:
-        """The injections that were seen to bite and must go on doing so, by their nodes."""
-        return frozenset(self._holding)
+    def revision(self) -> int:
+        """Read it before an observation, and pass it to ``look_again``."""
+        return self._active.revision
 
-    def look_again(self, held: frozenset[str], seen: Mapping[str, MemberState]) -> None:
-        """End the run where a fault let go of a member before it was undone. ``held``: as before ``seen`` was looked at."""
-        for node in sorted(held & self._holding):
-            injection = self._injections[node]
-            effects = {member: self._effect(injection, member, seen) for member in injection.aim.targets}
-            if reason := self._tell_end(node, injection, {member: wrong for member, wrong in effects.items() if wrong}):
+    holding = revision  # the name by which the engine reads it
+
+    def look_again(self, revision: int, seen: Mapping[str, MemberState]) -> None:
+        """Add an observation to the proofs, and end the run if an effect has ended before its revert."""
+        proofs = {node: self._active.proofs[node] for node in sorted(self._holding)}
+        pending = {(node, name) for node, proof in proofs.items() for name, one in proof.members.items() if not one.confirmed}
+        self._active.observe(seen, revision=revision, now=self._clock.monotonic_ns())
+        for node, proof in proofs.items():
+            news = {
+                name: one.no_effect
+                for name, one in proof.members.items()
+                if one.lost or (one.confirmed and (node, name) in pending)
+            }
+            self._record_effect(node, news, proof.fault.effect_doc)
+            if lost := _listed(news):
                 self._holding.discard(node)
-                self._tell(do.InjectionSettled(node, reason))
+                self._tell(do.InjectionSettled(node, f"the fault {proof.fault.kind} ended early ({lost})"))
 
-    def _effect(self, injection: _Injection, member: str, seen: Mapping[str, MemberState]) -> str | None:
-        return injection.fault.effect(injection.aim, member, injection.before, seen)
+    def _record_effect(self, node: str, missing: Mapping[str, str], seen: str) -> None:
+        for member, wrong in missing.items():
+            self._fact(ev.EffectObserved(node=node, member=member, bit=not wrong, detail=wrong or seen))
 
-    def _tell_end(self, node: str, injection: _Injection, lost: Mapping[str, str]) -> str:
-        for member, wrong in lost.items():
-            self._fact(ev.EffectObserved(node=node, member=member, bit=False, detail=wrong))
-        told = "; ".join(f"{member}: {wrong}" for member, wrong in lost.items())
-        return f"the fault {injection.fault.kind} ended early ({told})" if lost else ""
+    async def _conclude_proof(self, node: str) -> None:
+        """Observe once more before the revert, and record the toll and any effect that was never seen."""
+        proof, problem = self._injections[node].proof, ""
+        unproved = any(one.missing for one in proof.members.values())
+        late_by = kind_of(self._plan.environment).acts_late_by(self._plan.environment)
+        within_s = _TOLL_WITHIN_S + late_by.seconds if unproved else _LOOK_WITHIN_S
+        try:
+            async with asyncio.timeout(within_s):
+                await self._observe()
+        except TimeoutError:
+            problem = f"it could not be observed within {within_s:g} s"
+        except EnvironmentProblem as error:
+            problem = f"it could not be observed: {error.message}"
+        if node in self._holding:
+            missing = {name: one.missing and (problem or one.missing) for name, one in proof.members.items()}
+            self._record_effect(node, {name: why for name, why in missing.items() if why or proof.toll}, proof.fault.toll_doc)
 
     async def outlast(self, before: dict[str, MemberState] | None) -> None:
         """Levers that were given up may act late. Watch their members for as long as they can, and undo what they do."""
@@ -281,46 +298,47 @@ class Actor:
             await asyncio.sleep(_LATE_LOOK_EVERY_S)
             after, _ = await compared(self._environment, before)
             for node in sorted(self._doubtful):
-                members = self._injections[node].aim.targets
+                members = self._injections[node].intent.members
                 if after is not None and changed(before, after, among=members):
                     await self.revert(do.Revert(node, at_once=True))
 
     async def revert(self, command: do.Revert) -> None:
         """Undo an injection, again and again until the rollback's time is up. Never raises."""
-        injection = command.injection
+        node = command.injection
         if not command.at_once:
-            await self._look_back(injection)
-        self._holding.discard(injection)
-        intent = self._injections[injection].intent
-        calls = self._undo_of(self._injections[injection])
-        within = self._plan.scenario.rollback.within
-        until = self._clock.monotonic_ns() + within.ns
-        let_go = {} if command.at_once else await self._let_go(injection)
-        self._fact(ev.RevertIntended(node=injection, members=intent.members, calls=calls, deadline=until), sync=True)
-        problem = ""
-        while True:
-            watched = () if command.at_once else calls
-            async with noticing(self._environment, self._clock, watched) as running:
-                problem = await undo(self._environment, calls, until - self._clock.monotonic_ns(), before=problem)
-            if not problem and self._remote:  # a process that was started and is gone has died, which the run must tell
-                problem = await self._still_gone(self._injections[injection])
-            if not problem:
-                await self._tell_replaced(let_go)
-                self._fact(ev.RevertDone(node=injection, running=running.since), sync=True)
-                return
-            if self._clock.monotonic_ns() + _RETRY_EVERY_S * 10**9 >= until:
-                self._fact(ev.RevertFailed(node=injection, reason=problem), sync=True)
-                return
-            await asyncio.sleep(_RETRY_EVERY_S)
+            await self._conclude_proof(node)
+        self._holding.discard(node)
+        let_go = {} if command.at_once else await self._let_go(node)
+        injection = self._injections[node]
+        members = injection.intent.members
+        self._active.proofs.pop(node, None)
+        calls = self._active.undo_of(injection.proof.fault, members, injection.intent.undo)
+        until = self._clock.monotonic_ns() + self._plan.scenario.rollback.within.ns
+        self._fact(ev.RevertIntended(node=node, members=members, calls=calls, deadline=until), sync=True)
+        problem, pull = "", partial(self._pull_one, until=until)
+        with self._active.changing(members):
+            while True:
+                async with noticing(self._environment, self._clock, () if command.at_once else calls) as running:
+                    problem = await undo(self._environment, calls, until - self._clock.monotonic_ns(), before=problem, by=pull)
+                if not problem and self._remote:  # a process that was started and is gone has died, which the run must tell
+                    problem = await self._still_gone(injection)
+                if not problem or self._clock.monotonic_ns() + _RETRY_EVERY_S * 10**9 >= until:
+                    break
+                await asyncio.sleep(_RETRY_EVERY_S)
+        if problem:
+            self._fact(ev.RevertFailed(node=node, reason=problem), sync=True)
+            return
+        await self._tell_replaced(let_go)
+        self._fact(ev.RevertDone(node=node, running=running.since), sync=True)
 
     async def _let_go(self, node: str) -> dict[str, str]:
         """Whose process a momentary fault is done with: the undo finds it running, and would hide its death by starting it."""
         injection = self._injections[node]
-        if not injection.fault.momentary or not injection.intent.undo or node in self._doubtful or self._remote:
+        if not injection.proof.fault.momentary or not injection.intent.undo or node in self._doubtful or self._remote:
             return {}
-        others = {member for one in self._holding - {node} for member in self._injections[one].aim.targets}
+        alone = [name for name in injection.intent.members if not self._active.faults_on(name)]
         seen = await self._seen_soon()
-        return {name: seen[name].identity for name in injection.aim.targets if name in seen and name not in others}
+        return {name: seen[name].identity for name in alone if name in seen}
 
     async def _tell_replaced(self, identities: Mapping[str, str]) -> None:
         seen = await self._seen_soon() if identities else {}
@@ -330,18 +348,9 @@ class Actor:
 
     async def _seen_soon(self) -> Mapping[str, MemberState]:
         with contextlib.suppress(TimeoutError, EnvironmentProblem):
-            async with asyncio.timeout(_TOLL_WITHIN_S):
-                return await self._environment.observe()
+            async with asyncio.timeout(_LOOK_WITHIN_S):
+                return await self._observe()
         return {}
-
-    def _undo_of(self, injection: _Injection) -> tuple[LeverCall, ...]:
-        """A member that another fault took away meanwhile is started by the undo of that one, not before."""
-        held = (self._injections[node] for node in self._holding)
-        taken = {member for one in held if one.fault.silences for member in one.aim.targets}
-        undo = injection.intent.undo
-        if injection.fault.silences or not taken:
-            return undo
-        return tuple(call for call in undo if not (isinstance(call, Start) and call.member in taken))
 
     async def _still_gone(self, injection: _Injection) -> str:
         """Who is down or frozen although the undo says that it worked. What cannot be seen is for the verification to tell."""
@@ -349,7 +358,8 @@ class Actor:
             seen = await self._environment.observe()
         except EnvironmentProblem:
             return ""
-        served = [name for name in injection.aim.targets if not not_running({name: injection.before[name]})]
+        free = [name for name in injection.intent.members if not any(one.excuses for one in self._active.faults_on(name))]
+        served = [name for name in free if not not_running({name: injection.before[name]})]
         told = not_running({name: seen[name] for name in served if name in seen})
         return f"{'; '.join(told)}, although every lever said that it worked" if told else ""
 
@@ -367,25 +377,13 @@ class Actor:
 class _Injection:
     """One injection as it was announced, with what its members were before."""
 
-    fault: Fault
-    aim: Aim
+    proof: InjectionProof
     intent: ev.FaultIntended
     before: dict[str, MemberState]
 
 
-def refuse_strays(fault: Fault, aim: Aim, calls: tuple[LeverCall, ...]) -> None:
-    """Raises EnvironmentProblem for a lever that would touch what the blast radius does not know of.
-
-    Levers act on targets only; but a link has two ends, so what others send to a target may be shaped.
-    """
-    for call in calls:
-        if lever_name(call) not in fault.pulls:
-            raise EnvironmentProblem(f"the fault {fault.kind} pulls the lever {lever_name(call)}, which it does not declare")
-        towards_targets = isinstance(call, Shape) and set(call.towards) <= set(aim.targets)
-        if call.member not in aim.targets and not towards_targets:
-            raise EnvironmentProblem(
-                f"the fault {fault.kind} would pull {lever_name(call)} on {call.member}, which is not among its targets"
-            )
+def _listed(missing: Mapping[str, str]) -> str:
+    return "; ".join(f"{member}: {wrong}" for member, wrong in missing.items() if wrong)
 
 
 def _held_for(step: FaultStep, deadline: Duration) -> Duration:

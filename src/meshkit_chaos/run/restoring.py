@@ -54,12 +54,19 @@ class Restoring:
         for window in self._windows:
             if window.outstanding or window in doubtful or wrong is None or wrong.keys() & set(window.members):
                 await self._revert(window.node, window.members, window.undo)
+        for window in self._windows[:-1]:  # an older fault on the same member may have kept a newer one from being undone
+            if window.node in self._problems and self._overlaps_older(window):
+                await self._revert(window.node, window.members, window.undo)
         await self._repair()
         await self._heal()
         await self._outlast(doubtful)
         self._note(ev.RollbackFinished(left=tuple(self._problems)))
         different = await self._verify()
         return (*different, *self._problems.values()) if different else ()
+
+    def _overlaps_older(self, window: FaultWindow) -> bool:
+        older = self._windows[self._windows.index(window) + 1 :]
+        return any(one.outstanding and set(one.members) & set(window.members) for one in older)
 
     async def _wrong(self) -> dict[str, MemberState] | None:
         """The members that are not as before, as they are; None where they cannot be seen."""

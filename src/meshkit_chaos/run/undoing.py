@@ -6,7 +6,7 @@ Takes an environment, typed lever calls and a fingerprint; gives what is wrong i
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
 from typing import Final
 
 from msgspec import structs
@@ -19,6 +19,7 @@ from meshkit_chaos.slo import Duration
 
 ReadyOf = Callable[[str], Ready | None]
 """When somebody is ready, by name; None where nothing says it."""
+Pull = Callable[[LeverCall], Awaitable[None]]
 ANY: Final = "any"
 """A digest that every other one equals."""
 ANOTHER_BUILD: Final = ("runs another binary", "was started with other arguments")
@@ -29,15 +30,18 @@ _NEVER_S: Final = 300.0
 """An environment promises to be bounded in time. Of one that is not, a run with nothing in force would have no deadline."""
 
 
-async def undo(environment: Environment, calls: tuple[LeverCall, ...], within_ns: int, *, before: str = "") -> str:
+async def undo(
+    environment: Environment, calls: tuple[LeverCall, ...], within_ns: int, *, before: str = "", by: Pull | None = None
+) -> str:
     """Pull undo levers, members side by side; what went wrong in words, empty when nothing did.
 
     ``before``: what an earlier try said. It is told again where this one had no time to find out anything.
+    ``by``: pulls a lever in place of the environment.
     """
     by_member: dict[str, list[LeverCall]] = {}
     for call in calls:
         by_member.setdefault(call.member, []).append(call)
-    pulling = [asyncio.create_task(_pulled(environment, several)) for several in by_member.values()]
+    pulling = [asyncio.create_task(_pulled(by or environment.pull, several)) for several in by_member.values()]
     try:
         await asyncio.wait(pulling, timeout=max(within_ns, 0) / 1e9)
     finally:
@@ -48,11 +52,11 @@ async def undo(environment: Environment, calls: tuple[LeverCall, ...], within_ns
     return f"{words}; before that: {before.removeprefix(f'{LATE}; before that: ')}" if words == LATE and before else words
 
 
-async def _pulled(environment: Environment, calls: list[LeverCall]) -> str:
+async def _pulled(pull: Pull, calls: list[LeverCall]) -> str:
     """What went wrong. Whoever is cut short while waiting leaves on the cancellation, as a note, what it was waiting for."""
     try:
         for call in calls:
-            await environment.pull(call)
+            await pull(call)
     except asyncio.CancelledError as error:
         return ": ".join((LATE, *getattr(error, "__notes__", ())))
     except Exception as error:  # noqa: BLE001  # whatever broke, the other members must still be undone

@@ -52,6 +52,7 @@ class MemberLayer:
     running: Callable[[], tuple[MarkedProcess, ...]]
     description: EnvironmentDescription
     hands: Hands
+    frozen: bool = False
 
 
 class Acting(Protocol[C_contra]):

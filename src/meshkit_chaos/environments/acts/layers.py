@@ -10,7 +10,7 @@ import contextlib
 import hashlib
 import shutil
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Final
 
@@ -69,11 +69,11 @@ class MemberActs:
             self._write(place.notes, call)
         await act.do(place, call.condition)
 
-    async def seen(self, spec: MemberSpec) -> dict[str, Reading]:
-        """By layer, what is truly there now, whether or not it was undone."""
+    async def seen(self, spec: MemberSpec, *, frozen: bool) -> dict[str, Reading]:
+        """By layer, what is truly there now, whether or not it was undone. ``frozen``: the member is paused."""
         found = {}
         for layer in self._layers(spec):
-            figures = await layer.act.look(layer.place, layer.call.condition, undone=layer.undone)
+            figures = await layer.act.look(replace(layer.place, frozen=frozen), layer.call.condition, undone=layer.undone)
             if figures is not None:
                 found[layer.call.layer] = Reading(lever=condition_name(layer.call.condition), figures=dict(figures))
         return dict(sorted(found.items()))

@@ -13,10 +13,13 @@ from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.environments.acts.act import MemberLayer
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import NamedLever
+from meshkit_chaos.faults.conditions import UNOBSERVABLE
 from meshkit_chaos.scenario.environment import NamedLeverDescription
-from meshkit_chaos.slo import CheckResult, Duration
+from meshkit_chaos.slo import CheckResult, CommandCheck, Duration
 
 _ASK_WITHIN: Final = Duration(2 * 10**9)
+_ASK_FROZEN_WITHIN: Final = Duration(250 * 10**6)
+"""Waiting longer for a frozen member would prolong its pause."""
 _ASK_EVERY_S: Final = 0.05
 
 
@@ -45,7 +48,12 @@ class OperatorLevers:
         lever = _lever(place, condition)
         if undone and not lever.undo:
             return None  # it was done, and is meant to stay so
-        return {} if (await _asked(place, lever)).ok else None
+        asks_over_network = not isinstance(lever.check, CommandCheck)
+        within = min(lever.within, _ASK_FROZEN_WITHIN if place.frozen and asks_over_network else _ASK_WITHIN)
+        until = SystemClock().monotonic_ns() + within.ns
+        if (await place.hands.check(place.spec.name, lever.check, within)).ok:
+            return {}
+        return {UNOBSERVABLE: 1.0} if not undone and SystemClock().monotonic_ns() >= until else None
 
 
 def _lever(place: MemberLayer, condition: NamedLever) -> NamedLeverDescription:

@@ -301,7 +301,9 @@ class AttachedEnvironment:
 
     async def observe(self) -> dict[str, MemberState]:
         states = await asyncio.gather(*map(self._state_of, self._specs.values()))
-        pulled = [await self._acts.seen(spec) for spec in self._specs.values()]
+        pulled = [
+            await self._acts.seen(spec, frozen=state.paused) for spec, state in zip(self._specs.values(), states, strict=True)
+        ]
         seen = (structs.replace(state, conditions=under) for state, under in zip(states, pulled, strict=True))
         return dict(zip(self._specs, seen, strict=True))
 

@@ -169,6 +169,7 @@ class ComposeEnvironment:
         async with self._links.turn:
             if joining:
                 await self._deployment.up(await self._routes.location(), joining=spec.name)
+                await self._limits.renew(spec.name)
             else:
                 await self._lifecycle.start(spec.name)
             self._running_since[spec.name] = SystemClock().monotonic_ns()
@@ -220,7 +221,7 @@ class ComposeEnvironment:
                 layers=tuple(sorted(counts)),
                 counts=counts,
                 membership=listed.get(name, ""),
-                conditions=limits | await self._acts.seen(spec),
+                conditions=limits | await self._acts.seen(spec, frozen=name in found and found[name].paused),
             )
         return seen
 

@@ -37,7 +37,7 @@ class ContainerLimits:
         self._containers, self._engine = containers, containers.engine
         self._notes = UndoNotes(folder / "limits", _Layer)
         self._meters: dict[str, asyncio.Task[None]] = {}
-        self._usage: dict[str, tuple[ResourceUsage, ResourceUsage]] = {}
+        self._usage: dict[tuple[str, ConditionName], tuple[ResourceUsage, ResourceUsage]] = {}
 
     async def impose(self, member: str, layer: str, condition: CpuLimit | MemoryLimit) -> None:
         container, lever = await self._containers.needed(member), condition_name(condition)
@@ -50,21 +50,22 @@ class ContainerLimits:
         before = next((one.before for one in self._layers(member)), own)
         self._notes.write(layer_key(member, layer), _Layer(member=member, name=layer, lever=lever, limit=limit, before=before))
         await self._set(member, lever)
-        self._usage.pop(member, None)
+        self._usage.pop((member, lever), None)
         if usage is not None:
-            self._usage[member] = (usage, usage)
+            self._usage[member, lever] = (usage, usage)
         if member not in self._meters or self._meters[member].done():
-            self._meters[member] = asyncio.create_task(self._measure(member, container))
+            self._meters[member] = asyncio.create_task(self._measure(member))
 
     async def lift(self, member: str, layer: str, lever: ConditionName) -> None:
         await self._set(member, lever, without=layer)
         self._notes.forget(layer_key(member, layer))
+        self._usage.pop((member, lever), None)  # it was measured under this layer, and proves nothing about the others
 
     def seen(self, member: str, container: Container) -> dict[str, Reading]:
         """By layer. A limit that no note tells of is there under its own figure, and so part of the fingerprint."""
-        first, last = self._usage.get(member, (ResourceUsage(), ResourceUsage()))
         readings: dict[str, Reading] = {}
         for lever, resource in RESOURCES.items():
+            first, last = self._usage.get((member, lever), (ResourceUsage(), ResourceUsage()))
             limit = resource.limit(container.facts["HostConfig"])
             layers = [one.name for one in self._layers(member) if one.lever == lever]
             figures = resource.figures(limit, first, last) | {"processes outside": float(not limit)}
@@ -72,6 +73,11 @@ class ContainerLimits:
             if limit and not layers:
                 readings[f"{lever} {limit:.12g}"] = Reading(lever=lever)
         return readings
+
+    async def renew(self, member: str) -> None:
+        """Put a member's new container under the limits of the one that it replaces."""
+        for lever in {layer.lever for layer in self._layers(member)}:
+            await self._set(member, lever)
 
     async def close(self) -> None:
         for meter in self._meters.values():
@@ -95,11 +101,12 @@ class ContainerLimits:
             raise EnvironmentProblem(f"Docker has no statistics of the container {container.id[:12]}: it does not run")
         return usage
 
-    async def _measure(self, member: str, container: Container) -> None:
+    async def _measure(self, member: str) -> None:
         """Keep the first and the last usage under a limit. In the background: older Engines answer only once a second."""
         while self._layers(member):
             with contextlib.suppress(EnvironmentProblem):
-                now = await self._look(container)
-                first, last = self._usage.get(member, (now, now))
-                self._usage[member] = (first if now.cpu_ns >= last.cpu_ns else now, now)  # a restart counts from nought
+                now = await self._look(await self._containers.needed(member))
+                for lever in {layer.lever for layer in self._layers(member)}:
+                    first, last = self._usage.get((member, lever), (now, now))
+                    self._usage[member, lever] = (first if now.cpu_ns >= last.cpu_ns else now, now)  # a restart counts from 0
             await asyncio.sleep(_MEASURE_EVERY_S)

@@ -218,7 +218,9 @@ class KubernetesEnvironment:
 
     async def observe(self) -> dict[str, MemberState]:
         return {
-            member: structs.replace(state, conditions=state.conditions | await self._acts.seen(self._specs[member]))
+            member: structs.replace(
+                state, conditions=state.conditions | await self._acts.seen(self._specs[member], frozen=state.paused)
+            )
             for member, state in (await self._levers.observe()).items()
         }
 

@@ -9,7 +9,6 @@ Everything spawned bears the environment's marker, so whoever comes later (watch
 from __future__ import annotations
 
 import asyncio
-import os
 import signal
 import tempfile
 from collections.abc import Callable, Mapping
@@ -28,6 +27,7 @@ from meshkit_chaos.environments.kinds.process.asking import Asking
 from meshkit_chaos.environments.kinds.process.certificates import issue_certificates, with_certificates
 from meshkit_chaos.environments.kinds.process.coming_up import StartSteps, come_up
 from meshkit_chaos.environments.kinds.process.conditions import MemberConditions
+from meshkit_chaos.environments.kinds.process.conditions.in_force import SIGNAL_PATIENCE_S
 from meshkit_chaos.environments.kinds.process.data_folder import make_data, remove_data, renew_member_folder
 from meshkit_chaos.environments.kinds.process.links_in_force import links_in_force
 from meshkit_chaos.environments.kinds.process.member_processes import MemberProcesses
@@ -39,7 +39,7 @@ from meshkit_chaos.environments.membership import Roster
 from meshkit_chaos.environments.permission import NOTHING, Allowed
 from meshkit_chaos.environments.processes import DATA_PREFIX, log_name
 from meshkit_chaos.environments.role_holders import role_holders
-from meshkit_chaos.environments.secrets import Secrets, anchored
+from meshkit_chaos.environments.secrets import Secrets
 from meshkit_chaos.environments.state import EnvironmentState, MemberSpec, owned_state, ports_of, save_state
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import (
@@ -83,6 +83,7 @@ class ProcessEnvironment:
         self._specs: dict[str, MemberSpec] = {}
         self._lasting: dict[str, MemberSpec] = {}
         self._processes = MemberProcesses(marker=marker, data=data, secrets=self.secrets)
+        self._launches = self._processes.launches
         self._conditions = MemberConditions(Path(data), marker, description, self._processes.running, hands=self)
         self._lab: Lab | None = None
         self._asking = Asking(description, Path(data), marker=marker, secrets=self.secrets, may_run=may_run)
@@ -103,18 +104,9 @@ class ProcessEnvironment:
         environment = cls(marker=marker, data=data, description=description, may_run=may_run)
 
         def resolve() -> EnvironmentState:
-            from meshkit_chaos.environments.kinds.process.resolving import resolve_members  # noqa: PLC0415  # the watchdog never resolves
-            from meshkit_chaos.environments.resolving import with_variables  # noqa: PLC0415  # the watchdog never resolves
+            from meshkit_chaos.environments.kinds.process.resolving import resolve_state  # noqa: PLC0415  # the watchdog never resolves
 
-            state = EnvironmentState(
-                id=environment_id,
-                marker=marker,
-                owner=os.getuid(),
-                boot=boot_id(),
-                data=data,
-                description=anchored(with_variables(description, given)),
-                members=resolve_members(description, marker=marker, given=given, data=data),
-            )
+            state = resolve_state(description, environment_id=environment_id, marker=marker, given=given, data=data)
             save_state(folder, state)
             return state
 
@@ -171,6 +163,7 @@ class ProcessEnvironment:
         if self._resolve is not None:
             self._adopt(self._resolve())
         make_data(Path(self.data_folder), self.marker)
+        self._processes.shared_memory.note_existing()
         await asyncio.to_thread(issue_certificates, self._description, Path(self.data_folder), self._specs.values())
         self._place_binaries()
         await self._start_network()
@@ -192,6 +185,7 @@ class ProcessEnvironment:
         if self._description.ready is None:
             await asyncio.sleep(_STAYS_S)
         self._processes.refuse_hidden(self._lasting)
+        self._processes.adopt(self._lasting)
         members = await self.members()
         for member in members:
             spec = self._specs[member.name]
@@ -215,7 +209,9 @@ class ProcessEnvironment:
 
     async def members(self) -> tuple[MemberUp, ...]:
         running = self._processes.running()
-        return tuple(up_of(spec, running.get(name), self.state.binaries) for name, spec in self._lasting.items())
+        return tuple(
+            up_of(spec, running.get(name), self._launches, self.state.binaries) for name, spec in self._lasting.items()
+        )
 
     async def pull(self, call: LeverCall) -> None:
         spec = self._specs.get(call.member)
@@ -223,20 +219,18 @@ class ProcessEnvironment:
             raise EnvironmentProblem(f"there is no member {call.member!r} in environment {self._description.name}")
         match call:
             case Kill():
-                await self._processes.signal(spec.name, signal.SIGKILL)
+                await self._signal(spec, signal.SIGKILL)
             case Stop():
                 how = self._description.drain if call.drain and spec.name in self._processes.running() else None
                 await drain(spec.name, how, self.check)
-                await self._processes.stop(spec.name, within=self._description.stop_within)
+                async with self._conditions.yielding(spec, after_s=self._description.stop_within.seconds / 2):
+                    await self._processes.stop(spec.name, within=self._description.stop_within)
             case Pause():
-                await self._processes.signal(spec.name, signal.SIGSTOP)
+                await self._signal(spec, signal.SIGSTOP)
             case Resume():
                 await self._processes.signal(spec.name, signal.SIGCONT)
             case Start():
-                if spec.name not in self._processes.running():
-                    self._processes.refuse_hidden([spec.name])
-                    await self._spawn(spec)
-                await self._until_ready(spec)
+                await self._start(spec)
             case Shape() | Unshape():
                 await self._shape(call)
             case Impose() | Lift():
@@ -253,12 +247,27 @@ class ProcessEnvironment:
         if not await roster.has(spec.name):
             await self._forget(spec)
             await roster.add(spec.name)
-        if spec.name not in self._processes.running():
-            await self._spawn(structs.replace(spec, env={**spec.env, **spec.joining}))
-        await self._until_ready(spec)
+        await self._start(structs.replace(spec, env={**spec.env, **spec.joining}))
+
+    async def _start(self, spec: MemberSpec) -> None:
+        """Launch the member unless it runs, and wait until it is ready."""
+        if spec.name in self._processes.running():
+            await self._until_ready(spec)
+            return
+        self._processes.refuse_hidden([spec.name])
+        await self._spawn(spec)
+        try:
+            await self._until_ready(spec)
+        finally:
+            self._processes.adopt([spec.name])
+            await self._conditions.started(spec, ready=True)
+
+    async def _signal(self, spec: MemberSpec, number: signal.Signals) -> None:
+        async with self._conditions.yielding(spec, after_s=SIGNAL_PATIENCE_S):
+            await self._processes.signal(spec.name, number)
 
     async def _forget(self, spec: MemberSpec) -> None:
-        await self._processes.signal(spec.name, signal.SIGKILL)
+        await self._signal(spec, signal.SIGKILL)
         equipped = with_certificates(spec, self._description, Path(self.data_folder))
         files = {name: self.secrets.reveal(text) for name, text in equipped.files.items()}
         account = other_account(spec.user)
@@ -291,7 +300,9 @@ class ProcessEnvironment:
         self._processes.refuse_hidden(running.keys() ^ self._lasting.keys())
         names = (*self._lasting, *(() if self._lab is None else (SWITCH,)))
         known = {} if self._description.membership is None else await self._roster().membership()
-        seen = {name: state_of(running.get(name), in_force.get(name, {}), known.get(name, "")) for name in names}
+        seen = {
+            name: state_of(running.get(name), self._launches, in_force.get(name, {}), known.get(name, "")) for name in names
+        }
         looks = await asyncio.gather(
             *(self._conditions.seen(spec, running.get(name, ())) for name, spec in self._lasting.items())
         )
@@ -307,7 +318,7 @@ class ProcessEnvironment:
                 self._processes.refuse_hidden([name] if name not in running else ())
             except EnvironmentProblem as error:
                 return error
-            return state_of(running.get(name), {})
+            return state_of(running.get(name), self._launches, {})
 
         return {name: one(name) for name in (*self._lasting, *(() if self._lab is None else (SWITCH,)))}
 
@@ -347,6 +358,7 @@ class ProcessEnvironment:
         return self._asking.client
 
     async def teardown(self) -> tuple[str, ...]:
+        await self._conditions.lift_throttles(self._specs.values())
         ended = (*self._processes.end_all(), *self._conditions.end(self._specs))
         return (*ended, *remove_data(Path(self.data_folder), self.marker))
 
@@ -360,13 +372,14 @@ class ProcessEnvironment:
         async with self._asking.inside(spec.name).way_in() as way:
             child = spawn(spec, marker=self.marker, secrets=self.secrets, binaries=self.state.binaries, way=way)
             self._processes.add(child, member=spec.name)
-        await self._conditions.started(spec)
+        await self._conditions.started(spec, ready=False)
 
     async def connect(self, host: str, port: int) -> Streams:
         return await self._asking.connect(host, port)
 
     async def restart(self, member: str) -> None:
-        await self._processes.end(member, within=self._description.stop_within)
+        async with self._conditions.yielding(self._specs[member], after_s=self._description.stop_within.seconds / 2):
+            await self._processes.end(member, within=self._description.stop_within)
         await self._spawn(self._specs[member])
         await until_seen(lambda: member in self._processes.running() or self._processes.ended(member))
 

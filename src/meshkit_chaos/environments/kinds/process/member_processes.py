@@ -11,9 +11,12 @@ import contextlib
 import signal
 import subprocess
 from collections.abc import Iterable, Mapping
+from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.environments import processes
+from meshkit_chaos.environments.kinds.process.launches import Launches
+from meshkit_chaos.environments.kinds.process.shared_memory import SharedMemory
 from meshkit_chaos.environments.kinds.process.stopping import ask_all, stop
 from meshkit_chaos.environments.processes import MarkedProcess, obeyed
 from meshkit_chaos.environments.secrets import Secrets
@@ -32,6 +35,7 @@ class MemberProcesses:
     def __init__(self, *, marker: str, data: str, secrets: Secrets) -> None:
         self.specs: Mapping[str, MemberSpec] = {}
         self.spawned: dict[str, subprocess.Popen[bytes]] = {}
+        self.launches, self.shared_memory = Launches(Path(data)), SharedMemory(Path(data))
         self._marker, self._data, self._secrets = marker, data, secrets
         self._children: dict[int, subprocess.Popen[bytes]] = {}
 
@@ -40,6 +44,13 @@ class MemberProcesses:
         self._children[child.pid] = child
         if member:
             self.spawned[member] = child
+            self.launches.record(member, self._words(self.specs[member]), pid=child.pid)
+
+    def adopt(self, members: Iterable[str]) -> None:
+        """These members have started: whatever they run now belongs to their launch."""
+        running = self.running()
+        for member in members:
+            self.launches.adopt(member, running.get(member, ()))
 
     def running(self) -> dict[str, tuple[MarkedProcess, ...]]:
         """By member, the main process first."""
@@ -65,6 +76,8 @@ class MemberProcesses:
                 if not found:
                     self.refuse_hidden([member])
                 return
+            if number == signal.SIGKILL and not waited:
+                self.shared_memory.note_mapped(process.pid for process in pending)
             for process in pending:
                 processes.send(process, number)
             if waited > _SIGNAL_WITHIN_S:
@@ -94,13 +107,15 @@ class MemberProcesses:
 
     def end_all(self) -> tuple[str, ...]:
         """Ask the members, then kill whatever bears the marker; what is left, in words."""
-        ask_all(self._askable(), lambda: bool(self._askable()), within_s=_PART_WITHIN_S)
+        self.shared_memory.note_mapped(process.pid for process in self._of_members())
+        ask_all(self._of_members, within_s=_PART_WITHIN_S)
         left = processes.kill_all(self._marker, within_s=_SIGNAL_WITHIN_S)
         for child in self._children.values():
             with contextlib.suppress(subprocess.TimeoutExpired):
                 child.wait(timeout=0.2)
         hidden = processes.kill_these(self._hidden(self.specs), within_s=_SIGNAL_WITHIN_S)
-        return tuple(f"process {process.pid} ({process.member}) is still there" for process in (*left, *hidden))
+        running = (f"process {process.pid} ({process.member}) is still there" for process in (*left, *hidden))
+        return (*running, *self.shared_memory.remove_orphans())
 
     def let_go(self) -> None:
         """They may outlive us: that is no reason for a complaint."""
@@ -108,9 +123,8 @@ class MemberProcesses:
             child.poll()
             child.returncode = child.returncode if child.returncode is not None else 0
 
-    def _askable(self) -> list[MarkedProcess]:
-        """The main processes that can hear a signal: one that is frozen cannot."""
-        return [found[0] for name, found in self.running().items() if name in self.specs and not found[0].stopped]
+    def _of_members(self) -> list[MarkedProcess]:
+        return [process for name, found in self.running().items() if name in self.specs for process in found]
 
     def _hidden(self, names: Iterable[str]) -> tuple[MarkedProcess, ...]:
         """Those members among them whose processes run and may not be looked into."""

@@ -13,11 +13,13 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Final
 
+from meshkit_chaos.clock import boot_id
 from meshkit_chaos.environments.kinds.process.users import Account, other_account, reaches, refuse_users
 from meshkit_chaos.environments.packages import how_to_install
 from meshkit_chaos.environments.processes import log_name
-from meshkit_chaos.environments.resolving import PASSED_ON, document_values, joined_values
-from meshkit_chaos.environments.state import MemberSpec
+from meshkit_chaos.environments.resolving import PASSED_ON, document_values, joined_values, with_variables
+from meshkit_chaos.environments.secrets import anchored
+from meshkit_chaos.environments.state import EnvironmentState, MemberSpec
 from meshkit_chaos.environments.templates import render
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.native.placing import placed_at
@@ -82,6 +84,21 @@ def find_binary(name: str, *, account: Account | None = None, variable: str = ""
             hint=f"{how_to_install(name)}, or give its full path{f' with --var {variable}=PATH' if variable else ''}",
         )
     return str(Path(found).absolute())
+
+
+def resolve_state(
+    description: EnvironmentDescription, *, environment_id: str, marker: str, given: Mapping[str, str], data: str
+) -> EnvironmentState:
+    """The state of an environment that this user is about to deploy."""
+    return EnvironmentState(
+        id=environment_id,
+        marker=marker,
+        owner=os.getuid(),
+        boot=boot_id(),
+        data=data,
+        description=anchored(with_variables(description, given)),
+        members=resolve_members(description, marker=marker, given=given, data=data),
+    )
 
 
 def resolve_members(

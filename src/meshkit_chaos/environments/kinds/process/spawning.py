@@ -12,6 +12,7 @@ from pathlib import Path
 
 from meshkit_chaos.environments import processes
 from meshkit_chaos.environments.kinds.process.data_folder import make_member_folder, open_log
+from meshkit_chaos.environments.kinds.process.launches import Launches
 from meshkit_chaos.environments.kinds.process.own_binaries import opened_program
 from meshkit_chaos.environments.kinds.process.users import barred, other_account
 from meshkit_chaos.environments.processes import MarkedProcess
@@ -71,7 +72,7 @@ def spawn(
 
 
 def state_of(
-    found: tuple[MarkedProcess, ...] | None, layers: Mapping[str, PacketCounts], membership: Membership = ""
+    found: tuple[MarkedProcess, ...] | None, launches: Launches, layers: Mapping[str, PacketCounts], membership: Membership = ""
 ) -> MemberState:
     """``layers``: those in force on what the member sends, which a dead member has too."""
     names, counts = tuple(sorted(layers)), dict(layers)
@@ -83,21 +84,23 @@ def state_of(
         paused=main.stopped,
         identity=main.identity,
         binary_digest=processes.binary_digest(main.pid),
-        configuration_digest=processes.configuration_digest(main.pid),
+        configuration_digest=launches.configuration_digest(main),
         layers=names,
         counts=counts,
         membership=membership,
     )
 
 
-def up_of(spec: MemberSpec, found: tuple[MarkedProcess, ...] | None, binaries: Mapping[str, BinaryFacts]) -> MemberUp:
+def up_of(
+    spec: MemberSpec, found: tuple[MarkedProcess, ...] | None, launches: Launches, binaries: Mapping[str, BinaryFacts]
+) -> MemberUp:
     """As a record tells of it once the mesh is deployed."""
     return MemberUp(
         name=spec.name,
         pid=found[0].pid if found else 0,
         binary=Path(spec.argv[0]).name,
         binary_digest=processes.binary_digest(found[0].pid) if found else "",
-        configuration_digest=processes.configuration_digest(found[0].pid) if found else "",
+        configuration_digest=launches.configuration_digest(found[0]) if found else "",
         metrics=spec.metrics,
         executable=binaries.get(spec.binary),
         dependency=spec.dependency,

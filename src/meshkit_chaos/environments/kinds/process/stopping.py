@@ -10,7 +10,7 @@ import asyncio
 import contextlib
 import signal
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Sequence
 from typing import Final
 
 from meshkit_chaos.clock import SystemClock
@@ -21,6 +21,7 @@ from meshkit_chaos.slo import Duration
 
 _LOOK_EVERY_S: Final = 0.005
 _LOOK_AT_ALL_EVERY_S: Final = 0.02
+_GENERATIONS: Final = 3
 _BY_THEMSELVES: Final = 0.25
 """The share of a member's time in which what its main process left behind may still end unasked."""
 Found = Callable[[], tuple[MarkedProcess, ...]]
@@ -65,14 +66,23 @@ async def _until(done: Callable[[], bool]) -> None:
         await asyncio.sleep(_LOOK_EVERY_S)
 
 
-def ask_all(mains: Iterable[MarkedProcess], left: Callable[[], bool], *, within_s: float) -> None:
-    """Ask the main processes of a whole mesh that is taken down, and give it a moment: whoever called kills what is left then.
+def ask_all(running: Callable[[], Sequence[MarkedProcess]], *, within_s: float) -> None:
+    """End a mesh from the top down, so that a server under a supervisor can clean up too. The caller kills what is left.
 
-    It holds the thread up, so that no second Ctrl-C cuts a teardown short.
+    Each process is asked once its parent is gone, and killed if it still runs ``within_s`` later. This blocks the thread,
+    so that a second Ctrl-C cannot cut a teardown short.
     """
-    for main in mains:
-        processes.send(main, signal.SIGTERM)
-    clock = SystemClock()
-    until = clock.monotonic_ns() + within_s * 1e9
-    while left() and clock.monotonic_ns() < until:
+    clock, patience = SystemClock(), round(within_s * 1e9)
+    until = clock.monotonic_ns() + _GENERATIONS * patience
+    asked: dict[str, int] = {}
+    while (found := running()) and (now := clock.monotonic_ns()) < until:
+        pids = {process.pid for process in found}
+        for process in found:
+            if process.identity not in asked and processes.parent_of(process.pid) not in pids:
+                asked[process.identity] = now
+                processes.send(process, signal.SIGTERM)
+            elif now - asked.get(process.identity, now) >= patience:
+                processes.send(process, signal.SIGKILL)
+            if process.stopped:
+                processes.send(process, signal.SIGCONT)
         time.sleep(_LOOK_AT_ALL_EVERY_S)

@@ -45,7 +45,7 @@ def figures(condition: Condition) -> Mapping[str, float]:
                 "processes outside": 0.0,
             }
         case DescriptorLimit(more=more):
-            return {"open files at most": 20.0 + more, "open files": 20.0 + more}
+            return {"open files at most": 20.0 + more, "open files": 20.0 + more, "refusals": 1.0}
         case MemoryLimit(more=more):
             return {"bytes more at most": float(more), "times at the limit": 1.0, "processes outside": 0.0}
         case IoLimit(size=size, operations=operations):
@@ -54,17 +54,19 @@ def figures(condition: Condition) -> Mapping[str, float]:
                 "operations at most": float(operations),
                 "bytes": float(size),
                 "operations": float(operations),
+                "threads waiting": 1.0,
                 "seconds": 1.0,
                 "processes outside": 0.0,
             }
         case DiskFill(left=left):
-            return {"left then": float(left), "left now": float(left)}
+            return {"left then": float(left), "left now": 0.0, "refusals": 1.0}
         case MovedClock(ahead=ahead, gains=gains):
             return {
                 "seconds ahead": ahead,
                 "seconds ahead as asked": ahead,
                 "gains a second": gains,
                 "gains a second as asked": gains,
+                "processes that read it": 1.0,
                 "processes outside": 0.0,
             }
         case OtherCertificate():

@@ -159,6 +159,8 @@ async def _make_read(member: Held, how: OtherCertificate, *, reader: str) -> Non
     if not member.processes or member.processes[0].identity != reader:
         return
     if how.restart:
+        if member.processes[0].stopped:  # a restart would end the pause
+            raise EnvironmentProblem(f"{member.spec.name} is frozen, and cannot be restarted to read its certificate")
         await member.hands.restart(member.spec.name)
         await _until_answering(member)
         return

@@ -13,12 +13,16 @@ from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.environments.kinds.process.clocks import library
 from meshkit_chaos.environments.kinds.process.clocks.file import ClockFile
 from meshkit_chaos.environments.kinds.process.clocks.reading import asked
+from meshkit_chaos.environments.kinds.process.clocks.uptake import has_machine_clock, has_read
+from meshkit_chaos.environments.kinds.process.conditions.descriptors import is_out_of_descriptors
 from meshkit_chaos.environments.kinds.process.conditions.holder import Held
+from meshkit_chaos.environments.kinds.process.inspection import status_numbers
 from meshkit_chaos.environments.kinds.process.spawning import marks
 from meshkit_chaos.environments.kinds.process.users import other_account
 from meshkit_chaos.environments.processes import MarkedProcess, find_marked, kill_these
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import Condition, MovedClock
+from meshkit_chaos.faults.conditions import UNOBSERVABLE
 
 _CLOCK: Final = SystemClock()
 _MAY_BE_ENTERED: Final = 0o711
@@ -40,8 +44,8 @@ class OwnClocks:
         file, account = ClockFile(member.notes), other_account(member.spec.user)
         try:
             file.make()
-            for folder in (member.notes, *member.notes.parents[:2]) if account is not None else ():
-                folder.chmod(_MAY_BE_ENTERED)
+            if account is not None:
+                _let_other_users_in(member.notes.parents[1], member)
         except OSError as error:
             raise EnvironmentProblem(f"{member.spec.name} cannot be given a clock of its own: {error.strerror}") from error
         library.share(member.spec, member.marker, account.owner if account is not None else None)
@@ -52,6 +56,8 @@ class OwnClocks:
         try:
             file.make()
             if asked_for := [one for one in conditions if isinstance(one, MovedClock)]:
+                if any(set(status_numbers(process.pid, "Uid")) - {os.geteuid()} for process in member.processes):
+                    _let_other_users_in(member.notes.parents[2], member)  # it has dropped root by itself
                 await _move(member, file, asked_for)
             else:
                 _set_right(member, file)
@@ -73,11 +79,20 @@ class OwnClocks:
                 "seconds ahead as asked": round(moved.at(now) / 1e9, 6),
                 "gains a second": round(await clock.gains(moved.gains / 1e9), 6) if moved.gains else 0.0,
                 "gains a second as asked": moved.gains / 1e9,
-                "processes outside": float(sum(not _has_it(process) for process in member.processes)),
+                "processes outside": float(sum(has_machine_clock(process, file.path) for process in member.processes)),
+                "processes that read it": float(sum(has_read(process, moved, now) for process in member.processes)),
+                **({UNOBSERVABLE: 1.0} if any(map(is_out_of_descriptors, member.processes)) else {}),
             }
 
     def end(self, member: Held) -> Sequence[str]:
         return library.unshare(member.spec, member.marker)
+
+
+def _let_other_users_in(top: Path, member: Held) -> None:
+    """Let other users pass through the folders from ``top`` down to the clock file, without listing them."""
+    for folder in (member.notes, *member.notes.parents):
+        if folder.is_relative_to(top):
+            folder.chmod(_MAY_BE_ENTERED)
 
 
 async def _move(member: Held, file: ClockFile, asked_for: Sequence[MovedClock]) -> None:
@@ -128,12 +143,3 @@ def _variables(member: Held, file: Path) -> dict[str, str]:
     if loaded is None:
         raise EnvironmentProblem(f"libfaketime is gone, by which {member.spec.name} has a clock of its own")
     return library.variables(file, loaded, member.description.clock, spec=member.spec, marker=member.marker)
-
-
-def _has_it(process: MarkedProcess) -> bool:
-    """Whether the process has loaded the library. One that has just ended is no exception."""
-    try:
-        loaded = Path(f"/proc/{process.pid}/maps").read_text(encoding="utf-8", errors="replace")
-    except OSError:
-        return True
-    return not loaded or library.FILE in loaded

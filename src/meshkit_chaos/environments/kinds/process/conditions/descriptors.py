@@ -14,9 +14,12 @@ import os
 import resource
 from collections.abc import Collection, Mapping, Sequence
 
-from msgspec import Struct
+from msgspec import Struct, structs
 
+from meshkit_chaos.environments.kinds.process.conditions.groups import words_in
 from meshkit_chaos.environments.kinds.process.conditions.holder import Held
+from meshkit_chaos.environments.kinds.process.conditions.refusals import NO_DESCRIPTORS, count_from_now, logged_refusals
+from meshkit_chaos.environments.kinds.process.inspection import open_files, proc_text
 from meshkit_chaos.environments.processes import MarkedProcess
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import Condition, DescriptorLimit
@@ -26,6 +29,8 @@ from meshkit_chaos.slo.codec import decode, encode
 _USUAL = "usual"
 _SET = "set"
 _BEFORE = "before"
+_MORE = "more"
+_LISTENING = "0A"
 
 
 class _Before(Struct, frozen=True, kw_only=True):
@@ -47,7 +52,12 @@ class DescriptorLimits:
 
     async def apply(self, member: Held, conditions: Sequence[Condition]) -> None:
         more = min((one.more for one in conditions if isinstance(one, DescriptorLimit)), default=None)
+        if more is not None and not _noted(member) and (member.starting or not member.processes):
+            return  # the limit is relative to what a ready member has open
         try:
+            if more is not None and words_in(member.notes / _MORE) != [str(more)]:
+                count_from_now(member)
+                (member.notes / _MORE).write_text(str(more), encoding="ascii")
             before = _noted(member) if more is None else _note(member)
             for process in member.processes:
                 _give(member, process, before, more)
@@ -55,6 +65,7 @@ class DescriptorLimits:
             raise EnvironmentProblem(f"the limit of open files of {member.spec.name} cannot be changed: {error}") from error
         if more is None:
             (member.notes / _BEFORE).unlink(missing_ok=True)
+            (member.notes / _MORE).unlink(missing_ok=True)
 
     async def look(self, member: Held) -> Mapping[str, float] | None:
         """Of the process that is nearest to its limit: of those that were limited, where there are any."""
@@ -64,7 +75,13 @@ class DescriptorLimits:
         if not limited and not (limits and before):
             return None
         room, limit = min((room_below(limits[process], _open(process)), limits[process]) for process in limited or limits)
-        return {"open files at most": float(limit), "open files": float(limit - room), "processes limited": float(len(limited))}
+        waiting = sum(_unaccepted(process) for process in limited if is_out_of_descriptors(process))
+        return {
+            "open files at most": float(limit),
+            "open files": float(limit - room),
+            "processes limited": float(len(limited)),
+            "refusals": float(waiting + logged_refusals(member, NO_DESCRIPTORS)),
+        }
 
     def end(self, member: Held) -> Sequence[str]:
         del member
@@ -84,6 +101,17 @@ def limit_for(more: int, is_open: Collection[int]) -> int:
 def room_below(limit: int, is_open: Collection[int]) -> int:
     """How many more can be opened under a limit."""
     return limit - sum(number < limit for number in is_open)
+
+
+def is_out_of_descriptors(process: MarkedProcess) -> bool:
+    return (limit := _limit(process)) >= 0 and room_below(limit, _open(process)) <= 0
+
+
+def _unaccepted(process: MarkedProcess) -> int:
+    """How many connections wait in the queues of the process's listening sockets."""
+    sockets = set(open_files(process.pid).values())
+    rows = (line.split() for table in ("net/tcp", "net/tcp6") for line in proc_text(process.pid, table).splitlines()[1:])
+    return sum(int(row[4].partition(":")[2], 16) for row in rows if row[3] == _LISTENING and f"socket:[{row[9]}]" in sockets)
 
 
 def _limit(process: MarkedProcess) -> int:
@@ -107,8 +135,12 @@ def _give(member: Held, process: MarkedProcess, before: Mapping[str, _Before], m
     with contextlib.suppress(ProcessLookupError):
         soft, hard = resource.prlimit(process.pid, resource.RLIMIT_NOFILE)
         known = before.get(process.identity)
-        limit = known.usual if known else min(_numbers(member, _USUAL)) if soft in _ours(member) else soft
-        if known and more is not None and (lower := limit_for(more, known.open)) < known.usual:
+        limit = soft  # unless it is ours, the process has chosen it
+        if soft in _numbers(member, _SET) if known else soft in _ours(member):
+            limit = known.usual if known else min(_numbers(member, _USUAL))
+        if hard != resource.RLIM_INFINITY:
+            limit = min(limit, hard)
+        if known and more is not None and (lower := limit_for(more, known.open)) < limit:
             (member.notes / _SET / str(lower)).mkdir(parents=True, exist_ok=True)
             limit = lower
         if limit != soft:
@@ -117,7 +149,7 @@ def _give(member: Held, process: MarkedProcess, before: Mapping[str, _Before], m
 
 def _is_limited(process: MarkedProcess, limit: int, before: Mapping[str, _Before], ours: Collection[int]) -> bool:
     known = before.get(process.identity)
-    return limit < known.usual if known else limit in ours
+    return limit in ours and (known is None or limit < known.usual)
 
 
 def _ours(member: Held) -> frozenset[int]:
@@ -139,16 +171,26 @@ def _noted(member: Held) -> dict[str, _Before]:
 
 
 def _note(member: Held) -> dict[str, _Before]:
-    """With those that are new. One that was started under the limit has room for what the largest had when that came."""
+    """With those that are new, or have set their own limit since.
+
+    One that was started under the limit has room for what the largest had when that came.
+    """
     noted, ours = _noted(member), _ours(member)
     largest = tuple(range(max((len(one.open) for one in noted.values()), default=0)))
-    new = {process: limit for process in member.processes if process.identity not in noted and (limit := _limit(process)) >= 0}
+    limits = {process: limit for process in member.processes if (limit := _limit(process)) >= 0}
+    given = _numbers(member, _SET)
+    new = {
+        process: limit
+        for process, limit in limits.items()
+        if process.identity not in noted or (limit not in given and limit != noted[process.identity].usual)
+    }
     if not new:
         return noted
     if not _numbers(member, _USUAL):
         (member.notes / _USUAL / str(next(iter(new.values())))).mkdir(parents=True)
     for process, limit in new.items():
         usual = min(_numbers(member, _USUAL)) if limit in ours else limit
-        noted[process.identity] = _Before(usual=usual, open=largest or _open(process))
+        known = noted.get(process.identity) or _Before(usual=usual, open=largest or _open(process))
+        noted[process.identity] = structs.replace(known, usual=usual)
     write_durably(member.notes / _BEFORE, encode(noted))
     return noted

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import errno
 import os
 from collections.abc import Callable, Mapping, Sequence
@@ -10,6 +11,8 @@ from typing import Final
 
 from meshkit_chaos.environments.kinds.process.conditions.groups import number_in, words_in
 from meshkit_chaos.environments.kinds.process.conditions.holder import Held
+from meshkit_chaos.environments.kinds.process.conditions.refusals import NO_SPACE, count_from_now, logged_refusals
+from meshkit_chaos.environments.kinds.process.inspection import open_files, proc_text
 from meshkit_chaos.environments.kinds.process.own_disk import has_disk, lacking_for_disks
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import Condition, DiskFill
@@ -36,7 +39,7 @@ class FullDisks:
             if left is None:
                 file.unlink(missing_ok=True)
             elif has_disk(file.parent):
-                _leave(file, left, member.notes)
+                _leave(file, left, member)
             else:
                 raise EnvironmentProblem(f"{member.spec.name} has no disk of its own, and another one is not filled")
         except OSError as error:
@@ -46,10 +49,12 @@ class FullDisks:
         file = Path(member.spec.folder) / _FILE
         if not file.exists():
             return None
+        room = _room(file.parent)
         return {
             "left then": float(number_in(member.notes / _THEN)),
-            "left now": float(_room(file.parent)),
+            "left now": float(room),
             "taken": float(file.stat().st_size),
+            "refusals": float(logged_refusals(member, NO_SPACE) + (0 if room else _stuck_files(member))),
         }
 
     def end(self, member: Held) -> Sequence[str]:
@@ -62,16 +67,45 @@ def _room(folder: Path) -> int:
     return seen.f_bavail * seen.f_frsize
 
 
-def _leave(file: Path, left: int, notes: Path) -> None:
+def _stuck_files(member: Held) -> int:
+    """How many files and folders the member tried to extend on its full disk.
+
+    A refused write still updates the modification time. Writes that need no new block succeed, and are left out: appends that
+    end inside a block, and writes into the middle of a file.
+    """
+    stuck = set()
+    with contextlib.suppress(OSError):
+        since, folder = (member.notes / _THEN).stat().st_mtime_ns, Path(member.spec.folder)
+        for path in (folder, *folder.rglob("*")):
+            with contextlib.suppress(FileNotFoundError):
+                if (found := path.lstat()).st_mtime_ns > since and found.st_size % _BLOCK == 0:
+                    stuck.add((str(path), found.st_size))
+    positions = _positions(member) if stuck else {}
+    return sum(positions.get(path, size) >= size for path, size in stuck)
+
+
+def _positions(member: Held) -> dict[str, float]:
+    """Where the member writes in each file that it has open; infinite for a file in append mode."""
+    found: dict[str, float] = {}
+    for process in member.processes:
+        for descriptor, path in open_files(process.pid).items():
+            if path.startswith(member.spec.folder) and (words := proc_text(process.pid, f"fdinfo/{descriptor}").split()):
+                position = float("inf") if int(words[3], 8) & os.O_APPEND else int(words[1])
+                found[path] = max(position, found.get(path, 0))
+    return found
+
+
+def _leave(file: Path, left: int, member: Held) -> None:
     """Once for each amount: what the member frees or uses since is its own affair."""
+    notes = member.notes
     noted = [int(word) for word in words_in(notes / _THEN)[1:]] if file.exists() else []
     if noted == [left]:
         return
+    count_from_now(member)
     if noted and noted[0] < left:
         os.truncate(file, max(0, file.stat().st_size - (left - noted[0])))
     else:
         _fill(file, left)
-    notes.mkdir(parents=True, exist_ok=True, mode=0o700)
     (notes / _THEN).write_text(f"{_room(file.parent)} {left}", encoding="ascii")
 
 

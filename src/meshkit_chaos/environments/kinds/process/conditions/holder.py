@@ -19,6 +19,7 @@ class Held:
     """One member as a holder sees it: ``processes`` are those that run now, its main one first.
 
     ``notes``: a folder of this member and this kind alone, there from the first condition until the environment is taken down.
+    ``starting``: it was launched and is not ready yet, so what it uses now is not what it needs.
     """
 
     spec: MemberSpec
@@ -27,6 +28,7 @@ class Held:
     processes: tuple[MarkedProcess, ...]
     description: EnvironmentDescription
     hands: NearHands
+    starting: bool = False
 
 
 class Holder(Protocol):
@@ -46,7 +48,7 @@ class Holder(Protocol):
     async def apply(self, member: Held, conditions: Sequence[Condition]) -> None:
         """Make exactly these hold, the strictest of them; with none the member is as it was before the first.
 
-        Called again whenever a process of the member was started meanwhile.
+        Called again whenever the member was launched meanwhile, and once more when it is ready.
         """
         ...
 

@@ -7,8 +7,10 @@ forgotten after it was lifted, never before: broken off between, it is lifted ag
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import hashlib
-from collections.abc import Callable, Mapping
+from collections.abc import AsyncIterator, Callable, Iterable, Mapping
+from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
@@ -23,7 +25,7 @@ from meshkit_chaos.environments.kinds.process.conditions.table import HOLDERS
 from meshkit_chaos.environments.processes import MarkedProcess
 from meshkit_chaos.environments.state import MemberSpec
 from meshkit_chaos.errors import EnvironmentProblem
-from meshkit_chaos.faults import ConditionName, Impose, Lift, Reading, condition_name
+from meshkit_chaos.faults import ConditionName, Impose, Lift, ProcessHit, Reading, condition_name
 from meshkit_chaos.journal.durable import write_durably
 from meshkit_chaos.scenario.environment import EnvironmentDescription
 from meshkit_chaos.scenario.kinds.process.offered import missing_key, offered
@@ -34,6 +36,8 @@ _LAYERS: Final = "layers"
 _LOOKS: Final = 5
 _LOOK_EVERY_S: Final = 0.005
 """Just after its start a process does not bear its marker yet."""
+_THROTTLES: Final[tuple[ConditionName, ...]] = ("limit-io", "limit-cpu")
+SIGNAL_PATIENCE_S: Final = 0.05
 NOBODY: Final = "a condition that nobody imposed"
 """The layer under which what is in force is seen when no file tells of it."""
 Running = Callable[[], Mapping[str, tuple[MarkedProcess, ...]]]
@@ -68,11 +72,15 @@ class MemberConditions:
             said = f"members of environment {self._description.name} cannot be put under {name}"
             raise EnvironmentProblem(said, hint=f"write {missing_key(name)} in its document")
         if name in ACTS:
-            await self._acts.change(call, spec)
+            async with self.yielding(spec, after_s=_signal_patience(call, self._description)):
+                await self._acts.change(call, spec)
             return
         self._changing.add((spec.name, name))
         try:
+            main = self._running().get(spec.name, ())[:1]
             await self._change(call, spec, name)
+            if [one.identity for one in main] != [one.identity for one in self._running().get(spec.name, ())[:1]]:
+                await self.started(spec, ready=True)  # the holder has restarted the member
         finally:
             self._changing.discard((spec.name, name))
 
@@ -85,21 +93,52 @@ class MemberConditions:
             await self._apply(name, spec, without=call.layer)
             file.unlink(missing_ok=True)
 
-    async def started(self, spec: MemberSpec) -> None:
-        """A process of the member has begun: what the member is under holds for it, too.
+    async def started(self, spec: MemberSpec, *, ready: bool) -> None:
+        """Put a newly launched member under its conditions: at once, and again when it is ready.
 
-        A holder that restarts the member goes on by itself.
+        Servers set their own limits while they start. A holder that restarts the member goes on by itself.
         """
         for name in self._ever(spec.name):
             if (spec.name, name) not in self._changing and _layers(self._notes(spec, name)):
+                await self._apply(name, spec, starting=not ready)
+
+    @contextlib.asynccontextmanager
+    async def yielding(self, spec: MemberSpec, *, after_s: float | None) -> AsyncIterator[None]:
+        """Lift the member's throttles for the rest of the block if it takes longer than ``after_s``.
+
+        A process that waits for a throttled disk obeys no signal, not even SIGKILL.
+        """
+        throttles = [name for name in _THROTTLES if after_s is not None and _layers(self._notes(spec, name))]
+        lifted: list[ConditionName] = []
+
+        async def lift() -> None:
+            await asyncio.sleep(after_s or 0)
+            for name in throttles:
+                lifted.append(name)
+                await HOLDERS[name].apply(self._held(spec, name), ())
+
+        lifting = asyncio.create_task(lift())
+        try:
+            yield
+        finally:
+            lifting.cancel()
+            await asyncio.gather(lifting, return_exceptions=True)
+            for name in lifted:
                 await self._apply(name, spec)
+
+    async def lift_throttles(self, specs: Iterable[MemberSpec]) -> None:
+        """Before a teardown, so that members can end in time. A cgroup that is left is reported by ``end``."""
+        for spec in specs:
+            for name in set(_THROTTLES) & set(self._ever(spec.name)):
+                with contextlib.suppress(EnvironmentProblem, OSError):
+                    await HOLDERS[name].apply(self._held(spec, name), ())
 
     async def seen(self, spec: MemberSpec, running: tuple[MarkedProcess, ...]) -> dict[str, Reading]:
         """By layer, what is truly in force now. What holds although no layer is left is told as well.
 
         ``running``: its processes. To search them takes long enough to hold up what is due meanwhile.
         """
-        found = await self._acts.seen(spec)
+        found = await self._acts.seen(spec, frozen=bool(running) and running[0].stopped)
         for name in self._ever(spec.name):
             member = self._held(spec, name, running)
             layers = [call.layer for call in _layers(member.notes)]
@@ -119,11 +158,13 @@ class MemberConditions:
                 left += HOLDERS[name].end(self._held(spec, name))
         return tuple(left)
 
-    async def _apply(self, name: ConditionName, spec: MemberSpec, *, without: str | None = None) -> None:
+    async def _apply(
+        self, name: ConditionName, spec: MemberSpec, *, without: str | None = None, starting: bool = False
+    ) -> None:
         """Again for what was started while it was done: a process may have come before its parent was held."""
         known: frozenset[str] = frozenset()
         for _ in range(_LOOKS):
-            member = self._held(spec, name)
+            member = replace(self._held(spec, name), starting=starting)
             found = frozenset(process.identity for process in member.processes)
             if known and found <= known:
                 return
@@ -159,6 +200,13 @@ class MemberConditions:
         except OSError as error:
             said = f"what {call.member} is put under cannot be written down: {error.strerror}"
             raise EnvironmentProblem(said, hint="make room in the temporary folder") from error
+
+
+def _signal_patience(call: Impose | Lift, description: EnvironmentDescription) -> float | None:
+    """How long a throttled process may take to obey the call's signal; None if the call sends none."""
+    if not isinstance(call, Impose) or not isinstance(call.condition, ProcessHit):
+        return None
+    return description.stop_within.seconds / 2 if call.condition.act == "stop" else SIGNAL_PATIENCE_S
 
 
 def _layers(notes: Path) -> list[Impose]:

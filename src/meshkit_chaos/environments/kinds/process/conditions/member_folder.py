@@ -6,6 +6,7 @@ Takes paths below the folder. Refuses, with OSError, one that leads through a li
 from __future__ import annotations
 
 import contextlib
+import errno
 import os
 from collections.abc import Iterator
 from pathlib import Path, PurePosixPath
@@ -30,7 +31,24 @@ class MemberFolder:
         return ""
 
     def replace(self, path: str, text: str) -> None:
-        """At once, for the eyes of the folder's own user alone."""
+        """At once, for the eyes of the folder's own user alone. On a full disk the file is overwritten in place."""
+        try:
+            self._rename_over(path, text)
+        except OSError as error:
+            if error.errno != errno.ENOSPC:
+                raise
+            self._overwrite(path, text)
+
+    def _overwrite(self, path: str, text: str) -> None:
+        with self._above(path) as (folder, name):
+            descriptor = os.open(name, os.O_WRONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC, dir_fd=folder)
+            with os.fdopen(descriptor, "wb") as file:
+                if os.fstat(descriptor).st_nlink != 1:
+                    raise OSError(errno.EPERM, f"{path} is a link to another file")
+                file.write(text.encode())
+                file.truncate()
+
+    def _rename_over(self, path: str, text: str) -> None:
         with self._above(path) as (folder, name):
             new, owner = f".{name}.new", os.fstat(folder)
             with contextlib.suppress(FileNotFoundError):

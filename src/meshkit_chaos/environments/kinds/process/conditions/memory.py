@@ -6,6 +6,7 @@ less what is not counted: the same for the process that was hit and for one that
 
 from __future__ import annotations
 
+import errno
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Final
@@ -18,12 +19,15 @@ from meshkit_chaos.environments.kinds.process.conditions.groups import (
     lacking_in,
     number_in,
     processes_in,
+    words_in,
 )
 from meshkit_chaos.environments.kinds.process.conditions.holder import Held
+from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import Condition, MemoryLimit
 
 _PROC: Final = Path("/proc")
 _IN_ALL: Final = "in-all"
+_SINCE: Final = "since"
 _LEAST: Final = 2**16
 _NO_LIMIT: Final[Limits] = {1: {"memory.limit_in_bytes": "-1"}, 2: {"memory.max": "max", "memory.swap.max": "max"}}
 
@@ -46,22 +50,26 @@ class MemoryLimits:
         group, noted = MemberGroup(member, "memory"), member.notes / _IN_ALL
         if not limits:
             noted.unlink(missing_ok=True)
+            (member.notes / _SINCE).unlink(missing_ok=True)
             group.leave(_NO_LIMIT)
             return
         used = self._used(member)
         if not noted.exists():
+            if member.starting or not member.processes:
+                return  # the limit is relative to what a ready member uses
             noted.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
             noted.write_text(str(used), encoding="ascii")
         before = number_in(noted)
         in_all = before + min(round(one.more + one.growth * before) for one in limits)
-        text = str(max(_LEAST, in_all - max(0, used - _counted(group.folder))))
-        group.enter(
-            self._tree,
-            {
-                1: {"memory.swappiness": "0", "memory.limit_in_bytes": text},
-                2: {"memory.swap.max": "0", "memory.max": text},
-            },
-        )
+        if words_in(member.notes / _SINCE)[:1] != [str(in_all)]:  # what an earlier limit caused proves nothing about this one
+            (member.notes / _SINCE).write_text(f"{in_all} {_times_at_limit(group.folder)}", encoding="ascii")
+        try:
+            group.enter(self._tree, _limited_to(in_all - max(0, used - _counted(group.folder))))
+        except EnvironmentProblem as error:
+            if group.folder is None or getattr(error.__cause__, "errno", None) != errno.EBUSY:
+                raise
+            # cgroup v1 rejects a limit below what it cannot reclaim: the member keeps that, and gets no more
+            group.enter(self._tree, _limited_to(number_in(group.folder / "memory.usage_in_bytes") + _LEAST))
 
     async def look(self, member: Held) -> Mapping[str, float] | None:
         folder = MemberGroup(member, "memory").folder
@@ -71,7 +79,7 @@ class MemoryLimits:
         events = figures_in(folder / ("memory.events" if second else "memory.oom_control"))
         return {
             "bytes more at most": float(number_in(folder / ("memory.max" if second else "memory.limit_in_bytes"))),
-            "times at the limit": float(events.get("max", 0) if second else number_in(folder / "memory.failcnt")),
+            "times at the limit": float(_times_at_limit(folder) - sum(map(int, words_in(member.notes / _SINCE)[1:]))),
             "processes killed": float(events.get("oom_kill", 0)),
             "processes outside": float(sum(process.pid not in inside for process in member.processes)),
         }
@@ -84,6 +92,17 @@ class MemoryLimits:
         """What the member's processes have for themselves, in bytes."""
         files = (self._proc / str(process.pid) / "status" for process in member.processes)
         return sum(1024 * _kilobytes(file, "RssAnon:") for file in files)
+
+
+def _limited_to(size: int) -> Limits:
+    text = str(max(_LEAST, size))
+    return {1: {"memory.swappiness": "0", "memory.limit_in_bytes": text}, 2: {"memory.swap.max": "0", "memory.max": text}}
+
+
+def _times_at_limit(folder: Path | None) -> int:
+    if folder is None:
+        return 0
+    return figures_in(folder / "memory.events").get("max", 0) or number_in(folder / "memory.failcnt")
 
 
 def _kilobytes(status: Path, name: str) -> int:

@@ -5,6 +5,8 @@ The disk is the member's own, so all that it does is done for the member, and it
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 import os
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -20,6 +22,7 @@ from meshkit_chaos.environments.kinds.process.conditions.groups import (
     words_in,
 )
 from meshkit_chaos.environments.kinds.process.conditions.holder import Held
+from meshkit_chaos.environments.kinds.process.inspection import proc_text
 from meshkit_chaos.environments.kinds.process.own_disk import has_disk, lacking_for_disks
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import Condition, IoLimit
@@ -27,6 +30,9 @@ from meshkit_chaos.faults import Condition, IoLimit
 _DEVICES: Final = Path("/sys/dev/block")
 _SECTOR: Final = 512
 _SINCE: Final = "since"
+_IN_FLIGHT: Final = 8
+"""The place, in a device's ``stat``, of the number of requests that it is working on."""
+_WAITING_FOR_S: Final = 0.01
 
 
 class SlowDisks:
@@ -64,6 +70,7 @@ class SlowDisks:
         size, operations, began, *before = _since(member)
         if group is None or not began:
             return None
+        waiting = await _throttled_threads(member)
         seconds = (SystemClock().monotonic_ns() - began) / 1e9
         read, written, reads, writes = (now - then for now, then in zip(_done(_device(member)), before, strict=True))
         inside = processes_in(group)
@@ -72,6 +79,7 @@ class SlowDisks:
             "operations at most": float(operations),
             "bytes": max(read, written) / seconds,
             "operations": max(reads, writes) / seconds,
+            "threads waiting": float(waiting),
             "seconds": seconds,
             "processes outside": float(sum(process.pid not in inside for process in member.processes)),
         }
@@ -82,6 +90,40 @@ class SlowDisks:
 
     def _group(self, member: Held) -> MemberGroup:
         return MemberGroup(member, "blkio" if self._tree.is_first("blkio") else "io")
+
+
+async def _throttled_threads(member: Held) -> int:
+    """How many threads wait for the member's disk while that disk does nothing: only the throttle can be holding them."""
+    file = _DEVICES / _device(member) / "stat"
+    before, waiting = words_in(file), _waiting_threads(member)
+    if not waiting or before[_IN_FLIGHT : _IN_FLIGHT + 1] != ["0"]:
+        return 0
+    await asyncio.sleep(_WAITING_FOR_S)
+    waiting &= _waiting_threads(member)
+    return len(waiting) if words_in(file) == before else 0
+
+
+def _waiting_threads(member: Held) -> set[str]:
+    """The threads in uninterruptible sleep, in a system call on a file of the member's disk."""
+    device, found = Path(member.spec.folder).stat().st_dev, set()
+    for process in member.processes:
+        with contextlib.suppress(OSError):
+            for thread in [entry.name for entry in Path(f"/proc/{process.pid}/task").iterdir()]:
+                asleep = proc_text(process.pid, f"task/{thread}/stat").rpartition(")")[2].startswith(" D")
+                if asleep and _device_in_call(process.pid, thread) in {device, None}:
+                    found.add(thread)
+    return found
+
+
+def _device_in_call(pid: int, thread: str) -> int | None:
+    """The device of the descriptor that is the call's first argument: 0 if it is none, None if ptrace restrictions hide it."""
+    try:
+        first = Path(f"/proc/{pid}/task/{thread}/syscall").read_text(encoding="ascii").split()[1]
+        return Path(f"/proc/{pid}/fd/{int(first, 16)}").stat().st_dev
+    except PermissionError:
+        return None
+    except (OSError, IndexError):
+        return 0
 
 
 def _device(member: Held) -> str:

@@ -1,0 +1,90 @@
+"""Whether a running process really has the member's clock, checked on that process.
+
+The program that was launched says little: a wrapper may start a static binary, scrub the environment or change the user.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from functools import cache
+from pathlib import Path
+from typing import Final
+
+from meshkit_chaos.environments.kinds.process.clocks import library
+from meshkit_chaos.environments.kinds.process.clocks.file import ClockShift
+from meshkit_chaos.environments.kinds.process.inspection import mappings, proc_text, status_numbers
+from meshkit_chaos.environments.kinds.process.users import Account, reaches
+from meshkit_chaos.environments.processes import MarkedProcess
+
+_OFFSET: Final = re.compile(rb"([+-]\d+)e-9\0")
+"""An offset as ``ClockFile`` writes it. libfaketime keeps the text that it read last in a static buffer."""
+_TOLERANCE_NS: Final = 50 * 10**6
+_LOADING_S: Final = 0.5
+"""A process that is younger may not have loaded its libraries yet."""
+
+
+def has_machine_clock(process: MarkedProcess, file: Path) -> bool:
+    """Whether the process cannot get its time from ``file``. False for one that is just starting or ending."""
+    uptime = float(Path("/proc/uptime").read_text(encoding="ascii").split()[0])
+    if uptime - process.started / os.sysconf("SC_CLK_TCK") < _LOADING_S:
+        return False
+    outside = not _loaded_library(process.pid) or _misconfigured(process.pid, file) or not _can_read(process.pid, file)
+    return (outside or _bypasses_libc(process.pid)) and bool(proc_text(process.pid, "cmdline"))
+
+
+def has_read(process: MarkedProcess, shift: ClockShift, now: int) -> bool:
+    """Whether the offset in the process's own memory is one that the clock has had since it was moved.
+
+    Where ptrace restrictions hide that memory, a process that has loaded the library is taken to have read it.
+    """
+    regions = mappings(process.pid)
+    data = [one for one in regions if one.writable and one.path.endswith(library.FILE)]
+    data += [one for one in regions if one.writable and not one.path and any(one.start == own.end for own in data)]
+    try:
+        descriptor = os.open(f"/proc/{process.pid}/mem", os.O_RDONLY | os.O_CLOEXEC)
+        try:
+            memory = b"\0".join(os.pread(descriptor, min(one.end - one.start, 2**16), one.start) for one in data)
+        finally:
+            os.close(descriptor)
+    except OSError as error:
+        return isinstance(error, PermissionError) and bool(data)
+    low, high = sorted((shift.ahead, shift.at(now)))
+    return any(low - _TOLERANCE_NS <= int(offset) <= high + _TOLERANCE_NS for offset in _OFFSET.findall(memory))
+
+
+def _loaded_library(pid: int) -> bool:
+    return library.FILE in proc_text(pid, "maps")
+
+
+def _misconfigured(pid: int, file: Path) -> bool:
+    """Programs that set their title overwrite all variables in ``/proc``, so only an intact environment counts."""
+    variables = dict(entry.partition("=")[::2] for entry in proc_text(pid, "environ").split("\0"))
+    if library.FILE not in variables.get("LD_PRELOAD", ""):
+        return False
+    return variables.get("FAKETIME_TIMESTAMP_FILE") != str(file) or "FAKETIME" in variables
+
+
+def _can_read(pid: int, file: Path) -> bool:
+    """As the user and in the root directory that the process has now."""
+    users, groups = status_numbers(pid, "Uid"), status_numbers(pid, "Gid")
+    if not users or not groups or not os.path.exists(f"/proc/{pid}/root{file}"):  # noqa: PTH110  # False if forbidden, too
+        return False
+    account = Account(name="", uid=users[-1], gid=groups[-1], groups=(groups[-1], *status_numbers(pid, "Groups")), home="")
+    return account.uid == 0 or reaches(account, str(file))
+
+
+def _bypasses_libc(pid: int) -> bool:
+    """A Go program with cgo loads the library, and still asks the kernel for the time."""
+    program = Path(f"/proc/{pid}/exe")
+    try:
+        return _is_deaf(program.readlink(), program.stat().st_ino)
+    except OSError:
+        return False
+
+
+@cache
+def _is_deaf(program: Path, _inode: int) -> bool:
+    from meshkit_chaos.environments.kinds.process.clocks.deaf import deaf  # noqa: PLC0415  # too heavy for the watchdog's start
+
+    return bool(deaf(program, preloads=True))

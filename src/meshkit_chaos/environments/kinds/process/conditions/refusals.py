@@ -1,0 +1,38 @@
+"""Refusals that a member reports in its own log. The kernel counts neither refused descriptors nor refused writes."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+from pathlib import Path
+from typing import Final
+
+from meshkit_chaos.environments.kinds.process.conditions.groups import number_in
+from meshkit_chaos.environments.kinds.process.conditions.holder import Held
+
+NO_SPACE: Final = re.compile(rb"no space left on device|ENOSPC|disk is full|not enough space on the disk", re.IGNORECASE)
+NO_DESCRIPTORS: Final = re.compile(rb"too many open files|EMFILE|no file descriptors available", re.IGNORECASE)
+_OFFSET: Final = "log-offset"
+_WINDOW: Final = 2**18
+"""A member that is refused in a loop logs megabytes a second, so only the first and the last part are searched."""
+
+
+def count_from_now(member: Held) -> None:
+    """Ignore what the member has logged so far. Raises OSError."""
+    log = Path(member.spec.log)
+    member.notes.mkdir(parents=True, exist_ok=True, mode=0o700)
+    (member.notes / _OFFSET).write_text(str(log.stat().st_size if log.exists() else 0), encoding="ascii")
+
+
+def logged_refusals(member: Held, pattern: re.Pattern[bytes]) -> int:
+    """How often the pattern was logged since ``count_from_now``, at least."""
+    start = number_in(member.notes / _OFFSET)
+    with contextlib.suppress(OSError):
+        descriptor = os.open(member.spec.log, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC)
+        try:
+            offsets = (start, max(start + _WINDOW, os.fstat(descriptor).st_size - _WINDOW))
+            return sum(len(pattern.findall(os.pread(descriptor, _WINDOW, offset))) for offset in offsets)
+        finally:
+            os.close(descriptor)
+    return 0

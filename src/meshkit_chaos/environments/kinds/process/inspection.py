@@ -1,0 +1,58 @@
+"""What ``/proc`` shows of one process: open files, memory mappings, user. A process that is gone shows nothing."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+from dataclasses import dataclass
+from pathlib import Path
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class MemoryMapping:
+    """One line of ``/proc/PID/maps``. ``path`` is empty for anonymous memory."""
+
+    start: int
+    end: int
+    writable: bool
+    inode: int
+    path: str
+
+
+def proc_text(pid: int, name: str) -> str:
+    """A file below ``/proc/PID``; empty if it cannot be read."""
+    try:
+        return Path(f"/proc/{pid}/{name}").read_text(encoding="utf-8", errors="replace")
+    except OSError:
+        return ""
+
+
+def mappings(pid: int) -> list[MemoryMapping]:
+    found = []
+    for line in proc_text(pid, "maps").splitlines():
+        addresses, rights, _, _, inode, *path = line.split(maxsplit=5)
+        start, end = (int(address, 16) for address in addresses.split("-"))
+        found.append(MemoryMapping(start=start, end=end, writable="w" in rights, inode=int(inode), path="".join(path)))
+    return found
+
+
+def open_files(pid: int) -> dict[int, str]:
+    """By descriptor: a path, or a name such as ``socket:[INODE]``."""
+    found: dict[int, str] = {}
+    with contextlib.suppress(OSError), os.scandir(f"/proc/{pid}/fd") as entries:
+        for entry in entries:
+            with contextlib.suppress(OSError):
+                found[int(entry.name)] = os.readlink(entry.path)  # noqa: PTH115  # thousands of names
+    return found
+
+
+def status_numbers(pid: int, field: str) -> tuple[int, ...]:
+    """The numbers of one line of ``/proc/PID/status``, such as ``Uid``."""
+    lines = (line.split() for line in proc_text(pid, "status").splitlines())
+    return next((tuple(map(int, words[1:])) for words in lines if words[:1] == [f"{field}:"]), ())
+
+
+def stat_field(pid: int, number: int) -> int:
+    """A numeric field of ``/proc/PID/stat``, numbered as in proc(5); 0 if the process is gone."""
+    fields = proc_text(pid, "stat").rpartition(")")[2].split()
+    return int(fields[number - 3]) if fields else 0

@@ -1,0 +1,79 @@
+"""Shared memory that members leave behind when they are killed: files in ``/dev/shm`` and System V segments.
+
+Teardown removes an object only if it did not exist at deployment, a member had it mapped, and no process maps it now.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import ctypes
+import os
+from collections.abc import Iterable
+from pathlib import Path
+from typing import Final
+
+from meshkit_chaos.environments.kinds.process.inspection import mappings, proc_text
+
+_POSIX: Final = Path("/dev/shm")  # noqa: S108  # where the C library keeps POSIX shared memory and semaphores
+_SYSTEM_V: Final = Path("/proc/sysvipc/shm")
+_FOLDER: Final = ".shared-memory"
+_BEFORE: Final = "before"
+_IPC_RMID: Final = 0
+
+
+class SharedMemory:
+    """Keeps its notes in the environment's data folder. Objects are named by kind and inode or id, as mappings show them."""
+
+    def __init__(self, data: Path) -> None:
+        self._folder = data / _FOLDER
+
+    def note_existing(self) -> None:
+        """Call before the first member starts. Without this note nothing is ever removed."""
+        with contextlib.suppress(OSError):
+            self._folder.mkdir(mode=0o700)
+            (self._folder / _BEFORE).write_text(" ".join(_existing()), encoding="ascii")
+
+    def note_mapped(self, pids: Iterable[int]) -> None:
+        """Call before member processes are ended."""
+        with contextlib.suppress(OSError):
+            for name in _mapped(pids):
+                (self._folder / name).touch()
+
+    def remove_orphans(self) -> tuple[str, ...]:
+        """Call after all members have ended. Return what could not be removed."""
+        try:
+            before = (self._folder / _BEFORE).read_text(encoding="ascii").split()
+        except OSError:
+            return ()
+        ours = {name: what for name, what in _existing().items() if name not in before and (self._folder / name).exists()}
+        in_use = _mapped(int(entry.name) for entry in Path("/proc").glob("[0-9]*")) if ours else set()
+        return tuple(problem for name, what in ours.items() if name not in in_use and (problem := _remove(what)))
+
+
+def _existing() -> dict[str, Path | int]:
+    """The path of each POSIX object and the id of each System V segment."""
+    found: dict[str, Path | int] = {}
+    with contextlib.suppress(OSError), os.scandir(_POSIX) as entries:
+        found |= {f"posix-{entry.inode()}": Path(entry.path) for entry in entries if entry.is_file(follow_symlinks=False)}
+    with contextlib.suppress(OSError):
+        ids = (line.split()[1] for line in _SYSTEM_V.read_text(encoding="ascii").splitlines()[1:])
+        found |= {f"sysv-{number}": int(number) for number in ids}
+    return found
+
+
+def _mapped(pids: Iterable[int]) -> set[str]:
+    kinds = {f"{_POSIX}/": "posix", "/SYSV": "sysv"}
+    sharing = (pid for pid in pids if any(prefix in proc_text(pid, "maps") for prefix in kinds))
+    regions = (region for pid in sharing for region in mappings(pid))
+    return {f"{kind}-{one.inode}" for one in regions for prefix, kind in kinds.items() if one.path.startswith(prefix)}
+
+
+def _remove(what: Path | int) -> str:
+    if isinstance(what, int):
+        failed = ctypes.CDLL(None, use_errno=True).shmctl(what, _IPC_RMID, None) != 0
+        return f"the shared memory segment {what} cannot be removed: {os.strerror(ctypes.get_errno())}" if failed else ""
+    try:
+        what.unlink(missing_ok=True)
+    except OSError as error:
+        return f"the shared memory {what} cannot be removed: {error.strerror}"
+    return ""

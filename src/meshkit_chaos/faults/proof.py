@@ -1,0 +1,128 @@
+"""The proof that an injection took effect on its members, collected over all observations while it is held. Pure.
+
+These rules hold for every fault on every kind of environment:
+
+* The fault's ``effect`` must be seen on the member, and must last until the revert.
+* Its ``toll`` (the member met the limit, read the clock, lost a packet) must be seen once. It then stays proved, although a
+  ramp, a restart or another fault may reset the counters that showed it.
+* While another fault hides the effect, an observation is evidence neither for nor against it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from meshkit_chaos.faults.conditions import UNOBSERVABLE, Condition, may_override
+from meshkit_chaos.faults.fault import Aim, Fault, States
+from meshkit_chaos.faults.levers import Impose
+
+_FAIR_TIME_NS: Final = 10**9
+"""A limit that was the strictest one for this long must have been met itself. Otherwise meeting a stricter one counts."""
+_NOT_OBSERVED: Final = "the member could not be observed"
+
+
+@dataclass(slots=True, kw_only=True)
+class MemberProof:
+    """What is known about one target.
+
+    ``confirmed``: the effect was seen. ``hidden``: the latest observation could not show it. ``no_effect``: what was seen
+    instead of the effect, or empty. ``no_toll``: why the toll is not proved yet, or empty.
+    """
+
+    confirmed: bool = False
+    hidden: bool = False
+    no_effect: str = _NOT_OBSERVED
+    no_toll: str = _NOT_OBSERVED
+    met_stricter_limit: bool = False
+    strictest_for_ns: int = 0
+    strictest_at: int | None = None
+
+    @property
+    def lost(self) -> bool:
+        """Whether the effect was there and has ended."""
+        return self.confirmed and bool(self.no_effect)
+
+    @property
+    def missing(self) -> str:
+        """Why the injection is not proved on this member; empty if it is."""
+        masked = self.met_stricter_limit and self.strictest_for_ns < _FAIR_TIME_NS
+        return self.no_effect or ("" if masked else self.no_toll)
+
+
+class InjectionProof:
+    """The evidence for one injection. ``tolls`` is False if the environment cannot measure tolls."""
+
+    def __init__(self, fault: Fault, aim: Aim, before: States, *, tolls: bool = True) -> None:
+        self.fault, self.aim = fault, aim
+        self.toll = fault.toll if tolls else None
+        self.members = {member: MemberProof(no_toll=_NOT_OBSERVED if self.toll else "") for member in aim.targets}
+        self._before = dict(before)
+
+    def adjust(self, aim: Aim) -> None:
+        """Change the parameters for a ramp step. The new effect must be confirmed; a toll that was proved stays proved."""
+        self.aim = aim
+        for known in self.members.values():
+            known.confirmed, known.no_effect = False, _NOT_OBSERVED
+
+    def observe(self, seen: States, *, now: int, others: Sequence[InjectionProof] = (), changing: Collection[str] = ()) -> None:
+        """Add an observation. ``others``: the other injections in force. ``changing``: members that a lever was acting on."""
+        for member, known in self.members.items():
+            if self.fault.momentary and known.confirmed:
+                continue
+            if member in changing:
+                known.hidden, known.strictest_at = True, None
+                continue
+            overlapping = [other for other in others if member in other.members and not other.fault.momentary]
+            self._observe_effect(member, seen, overlapping)
+            if known.hidden or known.no_effect:
+                known.strictest_at = None
+            elif known.no_toll:
+                self._observe_toll(member, seen, overlapping, now)
+
+    def _observe_effect(self, member: str, seen: States, overlapping: Sequence[InjectionProof]) -> None:
+        known, state = self.members[member], seen[member]
+        no_effect = self.fault.effect(self.aim, member, self._before, seen) or ""
+        if self.fault.by_identity and not state.up and any(other.fault.may_end for other in overlapping):
+            no_effect = ""  # the old process is gone, and the other fault keeps the new one from starting
+        reading = state.conditions.get(self.aim.node)
+        unobservable = reading is not None and UNOBSERVABLE in reading.figures
+        hiding = next((other for other in overlapping if self._hidden_by(other.fault)), None) if no_effect else None
+        known.hidden = unobservable or hiding is not None
+        if not known.hidden:
+            if not no_effect and state.up and not self._before[member].up:
+                self._before[member] = state  # it was started under the fault, and may die of it from now on
+            known.confirmed, known.no_effect = known.confirmed or not no_effect, no_effect
+        elif not known.confirmed:
+            known.no_effect = no_effect if hiding is None else f"{no_effect}, while {hiding.name} held it"
+
+    def _hidden_by(self, other: Fault) -> bool:
+        return not self.fault.silences and (other.silences or (other.may_end and self.fault.asks_member))
+
+    def _observe_toll(self, member: str, seen: States, overlapping: Sequence[InjectionProof], now: int) -> None:
+        assert self.toll is not None
+        known, condition = self.members[member], self.condition
+        if condition is not None and (silencing := next((one for one in overlapping if one.fault.silences), None)):
+            known.strictest_at = None
+            if known.no_toll == _NOT_OBSERVED:
+                known.no_toll = f"the member never ran under it, because {silencing.name} held the member"
+            return
+        no_toll = self.toll(self.aim, member, self._before, seen) or ""
+        limits = [limit for other in overlapping if (limit := other.condition) is not None]
+        if condition is not None and any(may_override(limit, condition) for limit in limits):
+            known.met_stricter_limit |= not no_toll
+            known.strictest_at = None
+            if known.no_toll == _NOT_OBSERVED:
+                known.no_toll = no_toll or "the member met only the stricter limit of another fault"
+            return
+        known.strictest_for_ns += 0 if known.strictest_at is None else now - known.strictest_at
+        known.strictest_at, known.no_toll = now, no_toll
+
+    @property
+    def condition(self) -> Condition | None:
+        return next((call.condition for call in self.fault.inject(self.aim) if isinstance(call, Impose)), None)
+
+    @property
+    def name(self) -> str:
+        return f"{self.fault.kind} ({self.aim.node})"

@@ -1,0 +1,97 @@
+"""Every fault is proved and undone, alone and together with every other fault on the same member."""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+from pathlib import Path
+
+import pytest
+from fault_matrix import Outcome, Sequence, Variant, alone, pairs, planned, play, variants
+
+from meshkit_chaos.clock import SystemClock, ulid
+from meshkit_chaos.environments.kinds.process.driver import DRIVER
+from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
+from meshkit_chaos.environments.kinds.simulated.environment import SimulatedEnvironment
+from meshkit_chaos.environments.permission import allowed, commands_of
+from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_virtually
+from meshkit_chaos.errors import CannotRun
+
+LEVERS = """
+ports: [client]
+members: {count: 2, name: "node-${index}"}
+named_levers:
+  drained:
+    do: [touch, "${member.dir}/drained"]
+    undo: [rm, -f, "${member.dir}/drained"]
+    check: {command: [test, -e, "${member.dir}/drained"]}
+  switchover:
+    do: [touch, "${member.dir}/switched"]
+    check: {command: [test, -e, "${member.dir}/switched"]}
+"""
+SIMULATED = "version: 1\nname: matrix\nkind: simulated" + LEVERS
+PROCESSES = f"""
+version: 1
+name: matrix
+kind: process
+network: isolated
+disk: 32mb
+clock: wall
+certificates: {{port: client}}
+env: {{CERT: "${{certificate.cert}}", KEY: "${{certificate.key}}"}}
+joined: {{peers: {{item: "${{member.host}}"}}}}
+command: [{sys.executable}, -IS, {Path(__file__).with_name("busy_member.py")},
+  "${{member.host}}", "${{member.port.client}}", "${{joined.peers}}"]
+ready: {{tcp: {{address: "${{member.host}}:${{member.port.client}}"}}, within: 20s}}{LEVERS}"""
+
+ALL = list(variants())
+ON_PROCESSES = [one for one in ALL if "leave" not in one.fault.pulls]
+"""The member keeps no list of members."""
+ONE_PER_MECHANISM = list(
+    {
+        (one.fault.pulls, one.fault.momentary, one.fault.instead, one.parameters.get("restart")): one for one in ON_PROCESSES
+    }.values()
+)
+"""Faults that pull the same levers overlap with others in the same way."""
+REAL = {str(one): one for one in (*alone(ON_PROCESSES), *pairs(ONE_PER_MECHANISM))}
+SAMPLE = ("kill inside io-pressure", "restart inside descriptors", "cpu-pressure ramp", "memory-pressure outlasts kill")
+
+
+def check(sequence: Sequence, outcome: Outcome) -> None:
+    assert (outcome.failed, outcome.left) == ({}, ()), sequence
+    assert outcome.unproved.keys() == sequence.unproved, (str(sequence), outcome.unproved)
+
+
+@pytest.mark.parametrize("first", ALL, ids=str)
+def test_on_the_simulated_mesh(first: Variant) -> None:
+    """Alone, under a ramp, and with every other fault that starts while this one is in force."""
+    together = (one for one in pairs(ALL) if one.steps[0] == first.step("a"))
+    for sequence in (*alone([first]), *together):
+        plan, loop = planned(sequence, SIMULATED), VirtualTimeLoop()
+        clock = VirtualClock(loop)
+        environment = SimulatedEnvironment(plan.environment, clock, marker="matrix")
+        check(sequence, run_virtually(loop, play(plan, environment, clock, hopeless=sequence.unproved)))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", [name if name in SAMPLE else pytest.param(name, marks=pytest.mark.nightly) for name in REAL])
+def test_on_real_processes(name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The same with real limits, clocks, certificates and links."""
+    monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
+    sequence, clock = REAL[name], SystemClock()
+    plan = planned(sequence, PROCESSES)
+    try:
+        DRIVER.refuse_impossible(plan.environment)
+    except CannotRun as error:
+        pytest.skip(error.message)
+    for reason in DRIVER.lacking(plan):
+        pytest.skip(reason)
+    environment = ProcessEnvironment.planned(
+        tmp_path / "environment",
+        plan.environment,
+        environment_id="matrix",
+        marker=ulid(clock),
+        given={},
+        may_run=allowed(commands_of(plan.environment)),
+    )
+    check(sequence, asyncio.run(play(plan, environment, clock, hopeless=sequence.unproved)))

@@ -1,0 +1,202 @@
+"""Real processes: a limit or clock counts only if the member met it, and launches and leftovers are told apart from titles."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import os
+import shutil
+import subprocess
+import sys
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from pathlib import Path
+
+import pytest
+from virtual_runs import described
+
+from meshkit_chaos.clock import SystemClock, ulid
+from meshkit_chaos.environments.kinds.process.conditions import lacking
+from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
+from meshkit_chaos.environments.kinds.process.spawning import marks
+from meshkit_chaos.faults import CATALOGUE, CONDITION_NAMES, Aim, Kill, ParameterValue, Pause, Start
+from meshkit_chaos.faults.proof import InjectionProof
+from meshkit_chaos.run.undoing import differences
+
+PYTHON = [sys.executable, "-IS", "-c"]
+READY = "open(os.environ['READY'], 'w').close()"
+
+
+def python(setup: str = "", loop: str = "pass") -> list[str]:
+    """A member that runs ``loop`` twenty times a second, and silently ignores errors."""
+    body = f"while True:\n  try: {loop}\n  except OSError: pass\n  select.select([], [], [], 0.05)"
+    return [*PYTHON, f"import os, select, socket, time\n{setup}\n{READY}\n{body}"]
+
+
+@pytest.fixture(autouse=True)
+def data_in_the_test_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
+
+
+async def until_ready(environment: ProcessEnvironment) -> None:
+    flag = Path(environment.state.members[0].folder) / "ready"
+    while not flag.exists():  # noqa: ASYNC110  # another process has no event
+        await asyncio.sleep(0.02)
+    flag.unlink()
+
+
+@asynccontextmanager
+async def deployed(tmp_path: Path, command: list[str], more: str = "") -> AsyncIterator[ProcessEnvironment]:
+    text = f"version: 1\nname: one\nkind: process\nmembers: [m]\nenv: {{READY: ready}}\ncommand: {json.dumps(command)}\n{more}"
+    environment = ProcessEnvironment.planned(
+        tmp_path / "environment", described(text), environment_id="one", marker=ulid(SystemClock()), given={}
+    )
+    try:
+        await environment.deploy()
+        await until_ready(environment)
+        yield environment
+    finally:
+        left = await environment.teardown()
+        await environment.close()
+        assert left == ()
+
+
+DISK, CLOCK = "disk: 16mb", "clock: wall"
+FILE = "f = os.open('data', os.O_CREAT | os.O_WRONLY); os.write(f, b'x' * 8193)"
+PREALLOCATED = f"{FILE}; os.ftruncate(f, 8192); os.lseek(f, 0, 0)"
+SYNC = "os.pwrite(f, b'x', 0); os.fdatasync(f)"
+LISTENS = "s = socket.create_server(('127.0.0.1', 0)); c = socket.create_connection(s.getsockname())"
+HOUR = {"by": "1h"}
+MEMBERS: dict[str, tuple[str, dict[str, ParameterValue], list[str], str, bool]] = {
+    "never writes": ("disk-full", {"left": "0b"}, python(), DISK, False),
+    "appends within a block": ("disk-full", {"left": "0b"}, python(FILE, "os.write(f, b'x')"), DISK, False),
+    "overwrites in place": ("disk-full", {"left": "0b"}, python(PREALLOCATED, SYNC), DISK, False),
+    "has room to spare": ("disk-full", {"left": "4mb"}, python(FILE, "os.write(f, b'x' * 999)"), DISK, False),
+    "is refused silently": ("disk-full", {"left": "0b"}, python(FILE, "os.write(f, b'x' * 4096)"), DISK, True),
+    "uses up its room": ("disk-full", {"left": "64kb"}, python(FILE, "os.write(f, b'x' * 32768)"), DISK, True),
+    "opens nothing": ("descriptors", {"left": 0}, python(), "", False),
+    "opens fewer than it may": ("descriptors", {"left": 2}, python("", "open('/dev/null').close()"), "", False),
+    "cannot accept": ("descriptors", {"left": 0}, python(LISTENS), "", True),
+    "writes below the limit": ("io-pressure", {"operations": 200}, python(FILE, SYNC), DISK, False),
+    "writes to another disk": ("io-pressure", {"operations": 1}, python(FILE.replace("data", "../data"), SYNC), DISK, False),
+    "waits for its first write": ("io-pressure", {"rate": "1kb"}, python(FILE, SYNC), DISK, True),
+    "is idle": ("cpu-pressure", {"share": "50%"}, python(), "", False),
+    "reads the clock": ("clock-jump", HOUR, python("", "time.time()"), CLOCK, True),
+    "never reads the clock": ("clock-jump", HOUR, python(), CLOCK, False),
+    "loses the library": ("clock-jump", HOUR, ["env", "-u", "LD_PRELOAD", *python("", "time.time()")], CLOCK, False),
+    "loses the file": ("clock-jump", HOUR, ["env", "-u", "FAKETIME_TIMESTAMP_FILE", *python("", "time.time()")], CLOCK, False),
+    "clears its variables": ("clock-jump", HOUR, python("os.unsetenv('FAKETIME_TIMESTAMP_FILE')", "time.time()"), CLOCK, False),
+}  # fmt: skip
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", MEMBERS)
+def test_a_fault_is_proved_only_if_the_member_met_it(tmp_path: Path, name: str) -> None:
+    """The fault is in force on all these members, and only some of them notice."""
+    kind, parameters, command, more, met = MEMBERS[name]
+    fault = CATALOGUE[kind]
+    for reason in filter(None, (lacking(lever) for lever in CONDITION_NAMES if lever in fault.pulls)):
+        pytest.skip(reason)
+    aim = Aim(node="it", targets=("m",), members=("m",), parameters=fault.completed(parameters))
+
+    async def missing() -> str:
+        async with deployed(tmp_path, command, more) as environment:
+            await asyncio.sleep(0.1)  # the member has closed its flag file
+            proof = InjectionProof(fault, aim, await environment.observe())
+            for call in fault.inject(aim):
+                await environment.pull(call)
+            for _ in range(100 if met else 3):
+                await asyncio.sleep(0.2)
+                proof.observe(await environment.observe(), now=0)
+                if not proof.members["m"].missing:
+                    break
+            return proof.members["m"].missing
+
+    assert (asyncio.run(missing()) == "") == met
+
+
+TITLED = 'exec -a "server $$" "$@"'
+LAUNCHES = {
+    "a title with its pid": ["bash", "-c", TITLED, "-", "bash", "-c", ": > ready; sleep 300; :"],
+    "a wrapper that adds arguments": ["sh", "-c", 'exec "$@" $$', "-", *python()],
+    "a daemon that leaves its session": ["sh", "-c", 'exec setsid --fork "$@" $$', "-", *python()],
+}
+
+
+@pytest.mark.parametrize("name", LAUNCHES)
+def test_a_restart_keeps_the_fingerprint_whatever_the_process_shows(tmp_path: Path, name: str) -> None:
+    """The arguments in /proc differ after each of these restarts."""
+    ready = "ready: {tcp: {address: '127.0.0.1:%d'}}"
+
+    async def work() -> None:
+        server = await asyncio.start_server(lambda _, writer: writer.close(), "127.0.0.1", 0)
+        async with server, deployed(tmp_path, LAUNCHES[name], ready % server.sockets[0].getsockname()[1]) as environment:
+            before = await environment.observe()
+            for call in (Kill("m"), Start("m")):
+                await environment.pull(call)
+            await until_ready(environment)
+            assert differences(before, await environment.observe()) == ()
+
+    asyncio.run(work())
+
+
+@pytest.mark.parametrize(("program", "changes"), [("sleep", 1), ("tail", 2)])
+def test_a_process_that_others_started_in_its_place_is_a_difference(tmp_path: Path, program: str, changes: int) -> None:
+    """It has other arguments, or another binary as well."""
+
+    async def work() -> None:
+        async with deployed(tmp_path, ["sh", "-c", ": > ready; exec sleep 300"]) as environment:
+            before = await environment.observe()
+            await environment.pull(Kill("m"))
+            words = [shutil.which(program) or program, *(["301"] if program == "sleep" else ["-f", os.devnull])]
+            with subprocess.Popen(words, env=marks(environment.marker, "m"), start_new_session=True) as other:  # noqa: ASYNC220  # no waiting
+                await asyncio.sleep(0.1)
+                after = await environment.observe()
+                other.kill()
+            assert len(differences(before, after)) == changes
+
+    asyncio.run(work())
+
+
+CLEANS_UP = "import signal, sys; open({0!r}, 'w').close(); signal.signal(15, lambda *_: (os.unlink({0!r}), sys.exit()))"
+SHARES = "import mmap; f = os.open({0!r}, os.O_CREAT | os.O_RDWR); os.ftruncate(f, 4096); m = mmap.mmap(f, 4096)"
+
+
+@pytest.mark.parametrize(
+    ("supervisor", "setup", "lever"),
+    [
+        ('"$@"; :', CLEANS_UP, None),
+        ('trap : TERM; "$@"; :', CLEANS_UP, None),
+        ('"$@"; :', CLEANS_UP, Pause("m")),
+        ('"$@"; :', SHARES, None),
+        ('"$@"; :', SHARES, Kill("m")),
+    ],
+    ids=["no signal is passed on", "the supervisor stays", "frozen", "never cleans up", "killed by a fault"],
+)
+def test_a_server_under_a_supervisor_leaves_nothing(
+    tmp_path: Path, supervisor: str, setup: str, lever: Kill | Pause | None
+) -> None:
+    """It is asked to end and can clean up; shared memory that it leaves all the same is removed."""
+    file = Path("/dev/shm") / f"test-{ulid(SystemClock())}"
+
+    async def work() -> None:
+        async with deployed(tmp_path, ["sh", "-c", supervisor, "-", *python(setup.format(str(file)))]) as environment:
+            assert file.exists()
+            if lever is not None:
+                await environment.pull(lever)
+
+    asyncio.run(work())
+    assert not file.exists()
+
+
+def test_shared_memory_from_before_the_deployment_stays(tmp_path: Path) -> None:
+    """A member may use what is not its own."""
+    file = Path("/dev/shm") / f"test-{ulid(SystemClock())}"
+    file.touch()
+
+    async def work() -> None:
+        async with deployed(tmp_path, python(SHARES.format(str(file)))):
+            pass
+
+    asyncio.run(work())
+    file.unlink()

@@ -1,0 +1,81 @@
+"""The rules by which observations prove an injection, on sequences of made-up readings."""
+
+from __future__ import annotations
+
+import pytest
+
+from meshkit_chaos.faults import CATALOGUE, Aim, MemberState, ParameterValue, Reading
+from meshkit_chaos.faults.conditions import UNOBSERVABLE
+from meshkit_chaos.faults.proof import InjectionProof
+
+SECOND = 10**9
+UP = MemberState(up=True, paused=False, identity="first")
+
+
+def proof(kind: str, node: str = "a", **parameters: ParameterValue) -> InjectionProof:
+    return InjectionProof(CATALOGUE[kind], Aim(node=node, targets=("m",), members=("m",), parameters=parameters), {"m": UP})
+
+
+def seen(reading: Reading | None, *, up: bool = True) -> dict[str, MemberState]:
+    return {"m": MemberState(up=up, paused=False, conditions={} if reading is None else {"a": reading})}
+
+
+def cpu(held_back: float) -> Reading:
+    figures = {"share at most": 0.05, "share": 0.05, "seconds": 1, "times held back": held_back, "processes outside": 0}
+    return Reading(lever="limit-cpu", figures=figures)
+
+
+def test_a_toll_stays_proved_when_its_counter_is_reset() -> None:
+    """The member was throttled once; a ramp step then starts the count anew."""
+    it = proof("cpu-pressure", share="10%")
+    it.observe(seen(cpu(3)), now=0)
+    it.adjust(it.aim)
+    it.observe(seen(cpu(0)), now=SECOND)
+    assert not it.members["m"].missing
+
+
+@pytest.mark.parametrize(("alone_s", "proved"), [(0, True), (2, False)])
+def test_a_stricter_limit_proves_a_looser_one_only_if_that_had_no_time_of_its_own(alone_s: int, proved: bool) -> None:
+    """A limit that the member ran under for two seconds without meeting it gives no pass."""
+    it = proof("cpu-pressure", share="90%")
+    it.observe(seen(cpu(0)), now=0)
+    it.observe(seen(cpu(0)), now=alone_s * SECOND)
+    it.observe(seen(cpu(5)), now=3 * SECOND, others=[proof("cpu-pressure", "b", share="5%")])
+    assert (not it.members["m"].missing) == proved
+
+
+@pytest.mark.parametrize(("killed", "proved"), [(True, False), (False, True)])
+def test_only_a_death_that_no_other_fault_caused_proves_a_limit(killed: bool, proved: bool) -> None:
+    """A member that was killed has not met its memory limit."""
+    it = proof("memory-pressure", left="1mb")
+    it.observe(seen(Reading(lever="limit-memory"), up=False), now=0, others=[proof("kill", "b")] if killed else [])
+    assert (not it.members["m"].missing) == proved
+
+
+@pytest.mark.parametrize(
+    ("reading", "others", "changing", "lost"),
+    [
+        (None, [], (), True),
+        (None, [proof("latency", "b")], (), True),
+        (None, [proof("pause", "b")], (), False),
+        (None, [proof("descriptors", "b")], (), False),
+        (None, [], ("m",), False),
+        (Reading(lever="named-lever", figures={UNOBSERVABLE: 1}), [], (), False),
+    ],
+)
+def test_an_effect_ends_only_where_it_could_have_been_seen(
+    reading: Reading | None, others: list[InjectionProof], changing: tuple[str, ...], lost: bool
+) -> None:
+    """A lever's check says nothing while the member cannot answer."""
+    it = proof("lever", name="drained")
+    it.observe(seen(Reading(lever="named-lever")), now=0)
+    it.observe(seen(reading), now=SECOND, others=others, changing=changing)
+    assert it.members["m"].lost == lost
+
+
+def test_a_killed_member_that_comes_back_is_noticed_under_any_other_fault() -> None:
+    """Pressure does not hide that a supervisor has undone a kill."""
+    it, others = proof("kill"), [proof("cpu-pressure", "b", share="5%")]
+    it.observe(seen(None, up=False), now=0, others=others)
+    it.observe(seen(None), now=SECOND, others=others)
+    assert it.members["m"].lost
