@@ -39,7 +39,7 @@ def ran(tmp_path: Path, instead: bytes, *, missing: str = "") -> Ran:
     ("instead", "told"),
     [
         (b"", "node-3 answers and no longer exports etcd_server_has_leader"),
-        (b"etcd_server_has_leader NaN", 'etcd_server_has_leader{instance="node-3",member="node-3"} is NaN'),
+        (b"etcd_server_has_leader NaN", 'etcd_server_has_leader{instance="node-3"} is NaN'),
     ],
 )
 def test_the_engine_sees_what_the_judge_sees(tmp_path: Path, instead: bytes, told: str) -> None:

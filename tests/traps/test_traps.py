@@ -291,7 +291,7 @@ def test_trap_11_many_series(tmp_path: Path) -> None:
     text = document(indicators=INDICATORS.replace("sum(etcd_server_is_leader)", "etcd_server_is_leader"))
     invoked = invoke(tmp_path / "out", text)
     check_not_a_pass(invoked, code=2, verdict="invalid")
-    assert 'member="node-1"' in sentences(invoked)
+    assert 'instance="node-1"' in sentences(invoked)
     assert "sum(" in sentences(invoked)
 
 

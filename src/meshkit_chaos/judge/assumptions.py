@@ -161,6 +161,7 @@ def _steadiness(
     if bad:
         seen = f"bad in {len(bad)} of {counted(len(points), 'round')} of the baseline, {say_share(share)} of the time"
         seen += f" (value {bad[0].value:g}, expected {indicator.band})"
+        seen += f": {bad[0].reason}" if bad[0].reason else ""
         return "invalid", f"the steady state did not hold before the fault: {name} was {seen}"
     if refused:
         return "invalid", f"the steady state did not hold before the fault: {refused}"
