@@ -17,6 +17,7 @@ from small_project import SCENARIOS, staging, write_project
 
 from meshkit_chaos.clock import boot_id
 from meshkit_chaos.journal import events as ev
+from stopping import stop_command
 
 pytestmark = [pytest.mark.slow, pytest.mark.lab, pytest.mark.timeout(1800)]
 BLOWS = 30 if os.environ.get("MESHKIT_CHAOS_COMPOSE") == "all" else 6
@@ -50,10 +51,10 @@ def be_impatient(corner: Corner) -> None:
 
 def kill(*pids: int) -> None:
     """All at once: none gets to notice the end of another."""
-    for number in (signal.SIGSTOP, signal.SIGKILL):
+    for act in (stop_command, lambda pid: os.kill(pid, signal.SIGKILL)):
         for pid in pids:
-            with contextlib.suppress(ProcessLookupError):
-                os.kill(pid, number)
+            with contextlib.suppress(ProcessLookupError, FileNotFoundError):
+                act(pid)
 
 
 def strike(corner: Corner, seed: int, moments: list[tuple[type, int, float]]) -> None:

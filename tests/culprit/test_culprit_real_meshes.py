@@ -18,6 +18,7 @@ from made_up_repository import MadeUpRepository, retries, silence
 
 import meshkit_chaos
 from meshkit_chaos.environments.processes import words_of
+from stopping import stop_command
 
 pytestmark = [pytest.mark.slow, pytest.mark.lab]
 PACKS = Path(meshkit_chaos.__file__).with_name("packs")
@@ -62,7 +63,7 @@ def test_a_search_that_is_killed_again_and_again_comes_to_its_end(repository: Ma
         with repository.start(*BISECT) as process:
             assert "commits from" in process.stderr.readline()
             time.sleep(chance.uniform(0, 4))
-            process.send_signal(signal.SIGSTOP)
+            stop_command(process.pid)
             helpers = [pid for pid in processes_of(repository) if any(word.endswith("_main") for word in words_of(pid))]
             for pid in helpers if number % 3 == 2 else ():
                 with suppress(ProcessLookupError):

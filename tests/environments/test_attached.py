@@ -31,6 +31,7 @@ from meshkit_chaos.journal.record import Record
 from meshkit_chaos.judge.judge import judge
 from meshkit_chaos.run.noticing import noticing
 from meshkit_chaos.slo import Duration
+from stopping import stop_command
 
 T = TypeVar("T")
 
@@ -357,7 +358,7 @@ def test_recover_undoes_when_runner_and_watchdog_are_dead(
     wait_for(lambda: mesh.state("node-2") == "paused", what="node-2 is paused")
     watchdog = record_of(tmp_path / "out").first(ev.WatchdogStarted)
     assert watchdog is not None
-    os.kill(process.pid, signal.SIGSTOP)  # so that it cannot roll back when it sees its watchdog die
+    stop_command(process.pid)  # so that it cannot roll back when it sees its watchdog die
     os.kill(watchdog[1].pid, signal.SIGKILL)
     process.kill()
     process.wait()

@@ -17,6 +17,7 @@ from meshkit_chaos.cli import app
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import Kill, LeverCall, Pause, Resume, Start
 from meshkit_chaos.journal import events as ev
+from stopping import stop_command
 
 
 @pytest.fixture
@@ -109,7 +110,7 @@ def test_recover_undoes_on_a_full_disk_and_says_what_it_could_not_note(
     wait_for(lambda: mesh.state("node-2") == "paused", what="node-2 is paused")
     watchdog = record_of(tmp_path / "out").first(ev.WatchdogStarted)
     assert watchdog is not None
-    os.kill(process.pid, signal.SIGSTOP)  # so that it cannot roll back when it sees its watchdog die
+    stop_command(process.pid)  # so that it cannot roll back when it sees its watchdog die
     os.kill(watchdog[1].pid, signal.SIGKILL)
     process.kill()
     process.wait()

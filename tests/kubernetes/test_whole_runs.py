@@ -41,6 +41,7 @@ from meshkit_chaos.environments.kinds.kubernetes.lease import LASTING_S
 from meshkit_chaos.errors import EnvironmentBusy
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.store import JOURNAL, read_lines
+from stopping import stop_command
 
 pytestmark = [pytest.mark.slow, pytest.mark.lab]
 WHOLE_PACK = os.environ.get("MESHKIT_CHAOS_PACKS") == "all"
@@ -116,7 +117,7 @@ async def kill_a_runner(world: World, out: Path, *, seed: int, with_watchdog: bo
         assert runner.returncode is None, (world.folder / "said.txt").read_text()
         await asyncio.sleep(0.02)
     await asyncio.sleep(3 * random.Random(seed).random() ** 2)
-    runner.send_signal(signal.SIGSTOP)  # or it would undo when it sees its watchdog die
+    stop_command(runner.pid)  # or it would undo when it sees its watchdog die
     if with_watchdog:
         os.kill(next(event.pid for event in events_in(out) if isinstance(event, ev.WatchdogStarted)), signal.SIGKILL)
     runner.kill()

@@ -29,6 +29,7 @@ from meshkit_chaos.journal.record import Record
 from meshkit_chaos.journal.store import JOURNAL, read_lines
 from meshkit_chaos.judge.judge import judge
 from meshkit_chaos.judge.verdict import Verdict
+from stopping import stop_command
 
 PROMISED_S = 1.0
 """Within this time a watchdog has undone."""
@@ -132,7 +133,16 @@ class LabRun:
         return self.reached(ev.WatchdogStarted).pid
 
     def strike(self, number: signal.Signals = signal.SIGKILL) -> None:
-        os.kill(self.process.pid, number)
+        """Signal the command. SIGSTOP also stops the process of its run."""
+        if number == signal.SIGSTOP:
+            stop_command(self.process.pid)
+        else:
+            os.kill(self.process.pid, number)
+
+    def hang(self) -> int:
+        """Stop only the process of the run, and return its id."""
+        os.kill(pid := self.reached(ev.RunStarted).pid, signal.SIGSTOP)
+        return pid
 
     def ended(self, *, within: float = 30.0) -> int:
         """Wait for the command's end and give its exit code."""

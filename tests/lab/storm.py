@@ -231,8 +231,8 @@ class Storm:
 
     def _stop(self) -> None:
         """Stop the runner. Where nothing that a watchdog goes by is near, nobody would wait: somebody kills it."""
-        self._run.strike(signal.SIGSTOP)
-        wait_for(lambda: (stat_of(self._run.process.pid) or "T")[0] in "TtZ", within=60, what="a stopped runner")
+        runner = self._run.hang()
+        wait_for(lambda: (stat_of(runner) or "T")[0] in "TtZ", within=60, what="a stopped runner")
         deadline = self._deadline()
         if deadline is not None and deadline - time.monotonic_ns() < _SHORT_NS:
             self._struck = max(self._struck, deadline)

@@ -69,8 +69,8 @@ def test_a_runner_that_hangs_is_killed_at_the_deadline_and_undone(
     run = corner.run("leader-paused")
     deadline = run.reached(ev.FaultIntended).deadline
     run.reached(ev.FaultInjected)
-    run.strike(signal.SIGSTOP)
-    assert run.ended(within=60) == -signal.SIGKILL
+    run.hang()
+    assert run.ended(within=60) == 2
     note_time("runner hung: deadline passed", corner.gone(what="hung runner"))
     verdict = assert_undone(run)
     assert verdict.outcome == "crashed"

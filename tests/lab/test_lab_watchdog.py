@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import select
 import signal
@@ -134,13 +135,32 @@ def test_a_runner_that_hangs_while_it_undoes_is_killed_soon(corner: Corner) -> N
         os.kill(seen.pid, signal.SIGSTOP)  # alone, the member that is started again does not get ready
     run.strike(signal.SIGINT)
     deadline = run.reached(ev.RevertIntended).deadline
-    run.strike(signal.SIGSTOP)
+    run.hang()
     assert not run.events(ev.RevertDone)
-    assert run.ended(within=60) == -signal.SIGKILL
+    assert run.ended(within=60) == 2
     corner.gone(what="runner that hung while undoing")
     assert_undone(run)
     taken_over = next(entry for entry, _ in run.record().of(ev.WriterChanged))
     assert deadline <= taken_over.t < held_until
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("standing", [False, True], ids=["deployed", "standing"])
+def test_the_next_run_starts_after_a_hung_run_was_killed(corner: Corner, standing: bool) -> None:
+    """The hung run is dead before the undo and has no verdict. The command says why, and runs the next scenario."""
+    if standing:
+        assert corner.command("env", "up", str(corner.folder / "etcd-lab.yaml"), "--name", "lab")[0] == 0
+    run = corner.run("leader-paused", "leader-killed", *(("--env", "lab") if standing else ()))
+    run.reached(ev.FaultInjected)
+    runner = run.hang()
+    assert run.ended(within=120) == 2, run.said()
+    assert not Path(f"/proc/{runner}").exists()
+    assert "watchdog took over" in run.said()
+    runs = json.loads((run.out / "verdict.json").read_text())["runs"]
+    assert {one["scenario"]: (one["outcome"], one["environment"]) for one in runs} == {
+        "leader-paused": ("crashed", "clean"),
+        "leader-killed": ("completed", "clean"),
+    }
 
 
 def record_of(*events: ev.AnyEvent) -> Record:
@@ -317,15 +337,15 @@ def test_a_runner_that_is_stopped_is_killed_although_nothing_is_due() -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("phase", ["baseline", "settle"])
+@pytest.mark.parametrize("phase", ["baseline", pytest.param("settle", marks=pytest.mark.nightly)])
 def test_a_runner_that_is_stopped_outside_of_any_fault_is_killed_and_undone(corner: Corner, phase: str) -> None:
     """Nothing is due for a long while; it is noticed within half a minute, and nothing is left of the mesh."""
     run = corner.run("leader-paused")
     run.in_phase(phase)
-    run.strike(signal.SIGSTOP)
+    run.hang()
     deadline = run.events(ev.DeployIntended)[0].deadline
     assert deadline - SystemClock().monotonic_ns() > 45 * S, "it is not the deadline that ends it"
-    assert run.ended(within=60) == -signal.SIGKILL
+    assert run.ended(within=60) == 2
     corner.gone(what="runner stopped outside of any fault")
     verdict = assert_undone(run)
     assert verdict.outcome == "crashed"

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import signal
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -17,6 +16,7 @@ from lab_runs import Corner, wait_for
 from meshkit_chaos.campaign.results import read_results
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.store import read_lines
+from stopping import stop_command
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
 NIGHTLY = (ROOT / ".github/workflows/chaos-nightly.yml").read_text()
@@ -100,7 +100,7 @@ def test_a_cancelled_run_rolls_back_at_the_first_signal(corner: Corner) -> None:
 def test_a_run_that_hangs_is_killed_with_its_tree_and_undone_by_the_next_step(corner: Corner) -> None:
     """A stopped runner answers neither SIGINT nor SIGTERM: after SIGKILL of the tree, the step that always runs cleans up."""
     process = running_into_a_fault(corner)
-    process.send_signal(signal.SIGSTOP)
+    stop_command(process.pid)
     assert cancel(process) == ["SIGINT", "SIGTERM", "SIGKILL"]
     assert later_step(corner, "Undo what a killed run left behind") == 0
     assert_nothing_left(corner)

@@ -237,7 +237,9 @@ def _must_stop(record: Record, verdict: Verdict) -> str:
         return f"{signal[1].signal} received"
     if verdict.environment == "dirty" and not left_nothing(record):
         return "the environment was left dirty"
-    return "the record could not be written to its end" if record.crashed else ""
+    if not record.crashed or (record.first(ev.WriterChanged) is not None and verdict.environment != "unknown"):
+        return ""  # a run that the watchdog has undone costs only its own verdict
+    return "the record could not be written to its end"
 
 
 def write_verdict(folder: Path, verdict: Verdict) -> None:

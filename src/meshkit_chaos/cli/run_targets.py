@@ -30,6 +30,7 @@ from meshkit_chaos.measure.sampler import Sampler
 from meshkit_chaos.network.clients import refuse_unreadable
 from meshkit_chaos.plan import Capabilities, Plan, capabilities_of
 from meshkit_chaos.run.engine import CollectLogs
+from meshkit_chaos.run.run_process import run_in_process
 from meshkit_chaos.run.runner import Order, run_once
 from meshkit_chaos.run.watchdog import Then
 from meshkit_chaos.scenario.environment import EnvironmentDescription
@@ -62,6 +63,12 @@ class Talk:
 
     readers: tuple[Reader, ...] = ()
     on_second_signal: Callable[[], None] = field(default=lambda: None)
+
+    def run_in_process(self, work: Callable[[], None], run: RunOf) -> None:
+        """Execute a run on real members in a process of its own, and follow it."""
+        run_in_process(
+            work, run.folder, readers=self.readers, on_second_signal=self.on_second_signal, meanwhile=prepare_documents
+        )
 
 
 def environment_class(description: EnvironmentDescription) -> str:
@@ -111,7 +118,7 @@ def sampler_for(
     )
 
 
-def order_for(plan: Plan, environment: Environment, clock: Clock, talk: Talk, run: RunOf, **rest: Unpack[Rest]) -> Order:
+def order_for(plan: Plan, environment: Environment, clock: Clock, run: RunOf, **rest: Unpack[Rest]) -> Order:
     """What is run, with all that the places have in common."""
     annotator = annotator_for(plan.environment, environment, clock)
     machine = machine_of(environment, plan.environment)
@@ -124,10 +131,8 @@ def order_for(plan: Plan, environment: Environment, clock: Clock, talk: Talk, ru
         subject=run.subject,
         repeat=run.repeat,
         make_sampler=lambda: sampler_for(plan, environment, clock, annotator, machine=machine),
-        readers=(*talk.readers, annotator.read) if annotator is not None else talk.readers,
-        on_second_signal=talk.on_second_signal,
+        readers=(annotator.read,) if annotator is not None else (),
         watched=driver_of(plan.environment).watched,
-        meanwhile=prepare_documents,
         **rest,
     )
 
@@ -176,14 +181,16 @@ class DeployedPlace:
             driver.refuse_impossible(self.description)
             self._possible = True
         refuse_lacking(plan)
-        clock = SystemClock()
+        self._talk.run_in_process(partial(self._run, plan, run), run)
+
+    def _run(self, plan: Plan, run: RunOf) -> None:
+        driver, clock = driver_of(self.description), SystemClock()
         request = _request(self.description, run, given=self._given, may_run=self._may_run)
         environment = driver.planned(replace(request, plan=plan))
         order = order_for(
             plan,
             environment,
             clock,
-            self._talk,
             run,
             deployed=True,
             environment_id=self.description.name,
@@ -241,13 +248,12 @@ class SimulatedPlace:
             plan,
             environment,
             clock,
-            self._talk,
             run,
             deployed=True,
             environment_id=self.description.name,
             environment_folder="environment",
         )
-        run_virtually(loop, run_and_close(order, clock))
+        run_virtually(loop, run_and_close(replace(order, readers=self._talk.readers), clock))
 
     def close(self) -> None:
         """Nothing is held between runs."""

@@ -77,6 +77,9 @@ class StandingPlace:
 
     def execute(self, plan: Plan, run: RunOf) -> None:
         _refuse_dirty(self._folder, self._id)
+        self._talk.run_in_process(lambda: self._claim_and_run(plan, run), run)
+
+    def _claim_and_run(self, plan: Plan, run: RunOf) -> None:
         environment = open_environment(self._folder)
         assert environment is not None
         with asyncio.Runner() as runner:
@@ -98,7 +101,6 @@ class StandingPlace:
             plan,
             environment,
             clock,
-            self._talk,
             run,
             deployed=False,
             environment_id=self._id,
@@ -136,7 +138,7 @@ class StandingPlace:
 
     def held_under(self, then: Then) -> None:
         """It is held under a shared lease, too; ``then`` gives that back when only a watchdog is left to do so."""
-        self._then = then
+        self._then = then.unless_this_process_lives()
 
     def left(self) -> str:
         """What is broken of the mesh; empty where nothing is."""

@@ -8,6 +8,7 @@ from __future__ import annotations
 import ctypes
 import errno
 import os
+import signal
 import sys
 from typing import Final
 
@@ -16,6 +17,7 @@ _PIDFD_SEND_SIGNAL: Final = 424
 _PIDFD_OPEN: Final = 434
 _PIDFD_GETFD: Final = 438
 _MFD_CLOEXEC: Final = 1
+_PR_SET_PDEATHSIG: Final = 1
 
 
 def pidfd_open(pid: int) -> int:
@@ -36,6 +38,13 @@ def pidfd_getfd(process: int, descriptor: int) -> int:
 def memfd_create(name: str) -> int:
     """The descriptor of a new file that is on no disk."""
     return _call("memfd_create", name.encode(), _MFD_CLOEXEC)
+
+
+def die_with_parent(parent: int) -> None:
+    """Have this process killed as soon as its parent ends, or now if that has happened already."""
+    _call("prctl", _PR_SET_PDEATHSIG, int(signal.SIGKILL), 0, 0, 0)
+    if os.getppid() != parent:
+        os.kill(os.getpid(), signal.SIGKILL)
 
 
 def _call(name: str, *arguments: int | bytes | None) -> int:

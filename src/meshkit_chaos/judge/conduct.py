@@ -32,6 +32,8 @@ def judge_outcome(record: Record) -> Finding:
     told = {"crashed": "the run crashed: its journal has no end", "aborted": "the run was aborted"}.get(
         outcome, "the run says that it completed, and yet it was disturbed"
     )
+    if record.first(ev.WriterChanged) is not None:
+        told = "the run did not finish"
     sentence = f"{told} ({reason})" if reason else told
     return Finding(
         about="outcome", id="completed", verdict="inconclusive", sentence=sentence, evidence=evidence or _last(record)

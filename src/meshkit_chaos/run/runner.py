@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import gc
 import os
 import platform
 import signal
 import sys
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from pathlib import Path
 
 from meshkit_chaos import __version__
@@ -35,8 +34,7 @@ class Order:
     ``run``: the run's ULID, also the marker of an environment that it deploys. ``environment_folder``: as in ``RunStarted``.
     ``redactor``: hides the environment's secrets from the record. ``leases``: descriptors that the watchdog must hold too.
     ``then``: what it does when it has undone the run alone.
-    ``watched``: False only where nothing outside this process is touched. ``meanwhile``: work for the time in which the
-    watchdog starts.
+    ``watched``: False only where nothing outside this process is touched.
     """
 
     run: str
@@ -56,9 +54,7 @@ class Order:
     leases: tuple[int, ...] = ()
     then: Then = NOTHING_MORE
     watched: bool = True
-    meanwhile: Callable[[], None] = field(default=lambda: None)
     flush_every_s: float = FLUSH_EVERY_S
-    on_second_signal: Callable[[], None] = field(default=lambda: None)
 
 
 async def run_once(order: Order, clock: Clock) -> ev.Outcome:
@@ -83,23 +79,18 @@ async def run_once(order: Order, clock: Clock) -> ev.Outcome:
         )
         if order.watched:
             try:
-                watchdog = Watchdog.start(order.folder, keep=order.leases, then=order.then, meanwhile=lambda: _get_ready(order))
+                watchdog = Watchdog.start(order.folder, keep=order.leases, then=order.then)
             except CannotRun as error:  # nothing was touched yet: the record says why, and has its end
                 journal.append(ev.AbortDecided(reason=error.message))
                 journal.append(ev.RunFinished(outcome="aborted"), sync=True)
                 return "aborted"
             journal.append(ev.WatchdogStarted(pid=watchdog.pid), sync=True)
-        with _watched(engine, watchdog), _signals(engine, order), _without_pauses(order):
+        with _watched(engine, watchdog), _signals(engine):
             return await engine.run()
     finally:
         journal.close()
         if watchdog is not None:
             watchdog.finish()
-
-
-def _get_ready(order: Order) -> None:
-    order.meanwhile()
-    gc.collect()
 
 
 def _while_it_can(reader: Reader) -> Reader:
@@ -155,25 +146,8 @@ def _watched(engine: Engine, watchdog: Watchdog | None) -> Iterator[None]:
 
 
 @contextlib.contextmanager
-def _without_pauses(order: Order) -> Iterator[None]:
-    """Let garbage collection look at what the run makes only, not at all the program again and again.
-
-    A whole collection stops everything for 50 ms and more. A probe that is due every 50 ms then misses its ticks, and what it
-    did not see widens every interval. What never touches the outside has virtual time, which no pause can disturb.
-    """
-    if not order.watched:
-        yield
-        return
-    gc.freeze()  # what earlier runs left was collected while the watchdog started
-    try:
-        yield
-    finally:
-        gc.unfreeze()
-
-
-@contextlib.contextmanager
-def _signals(engine: Engine, order: Order) -> Iterator[None]:
-    """The first signal aborts and rolls back; any further one only says that rollback goes on.
+def _signals(engine: Engine) -> Iterator[None]:
+    """The first signal aborts and rolls back. Further signals do not interrupt the rollback.
 
     One that comes behind the end of the run's journal has nothing to roll back, and is for whoever minds them between runs.
     """
@@ -183,9 +157,7 @@ def _signals(engine: Engine, order: Order) -> Iterator[None]:
     def received(number: signal.Signals) -> None:
         if engine.over:
             late.append(number)
-        elif seen:
-            order.on_second_signal()
-        else:
+        elif not seen:
             seen.append(number)
             engine.fact(ev.SignalReceived(signal=number.name))
 

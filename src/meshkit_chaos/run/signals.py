@@ -22,6 +22,7 @@ class Minded:
 
     def __init__(self) -> None:
         self.heard = ""
+        self.quiet = False
 
     def stopped(self) -> str:
         """Why no further run may begin; empty where one may."""
@@ -30,6 +31,8 @@ class Minded:
     def __call__(self, number: int, frame: FrameType | None) -> None:
         del frame
         self.heard = self.heard or signal.Signals(number).name
+        if self.quiet:
+            return
         text = f"{signal.Signals(number).name} received: no further run begins, and what ran is written down; "
         with contextlib.suppress(OSError):  # not through a stream: the signal may have come in the middle of a write to it
             os.write(2, f"{text}to force an end: kill -9 {os.getpid()}\n".encode())
@@ -41,6 +44,33 @@ def minded() -> Iterator[Minded]:
     mine = Minded()
     with _handled(mine):
         yield mine
+
+
+def remember_quietly() -> None:
+    """In the process of a run, keep signals for the run. Its parent gets them too, and reports them."""
+    before = signal.getsignal(signal.SIGTERM)
+    mine = Minded()
+    mine.heard, mine.quiet = before.heard if isinstance(before, Minded) else "", True
+    for number in NUMBERS:
+        signal.signal(number, mine)
+
+
+@contextlib.contextmanager
+def blocked() -> Iterator[Callable[[], None]]:
+    """Hold signals back until the function that this yields is called, or the block ends."""
+    before = signal.pthread_sigmask(signal.SIG_BLOCK, NUMBERS)
+
+    def unblock() -> None:
+        signal.pthread_sigmask(signal.SIG_SETMASK, before)
+
+    try:
+        yield unblock
+    finally:
+        unblock()
+
+
+def handled_by(received: Callable[[signal.Signals], None]) -> contextlib.AbstractContextManager[None]:
+    return _handled(lambda number, _: received(signal.Signals(number)))
 
 
 @contextlib.contextmanager

@@ -21,6 +21,8 @@ _READY_WITHIN_S: Final = 15.0
 _END_WITHIN_S: Final = 5.0
 _SIGN_EVERY_S: Final = 1.0
 LOG: Final = "watchdog.log"
+COMMAND_PROCESS: Final = "MESHKIT_CHAOS_COMMAND_PROCESS"
+"""A variable of the watchdog: ``PID@START`` of the command that started the run."""
 _COMMAND: Final = (sys.executable, "-P", "-m", "meshkit_chaos.run.watchdog_main")
 """``-P``: a folder that the user happens to stand in must not shadow a module."""
 
@@ -31,6 +33,12 @@ class Then:
 
     words: tuple[str, ...] = ()
     env: Mapping[str, str] = field(default_factory=dict)
+
+    def unless_this_process_lives(self) -> Then:
+        """The same command, to be run only if this process has died too."""
+        me = stat_of(os.getpid())
+        assert me is not None
+        return Then(words=self.words, env={**self.env, COMMAND_PROCESS: f"{os.getpid()}@{me[1]}"})
 
 
 NOTHING_MORE: Final = Then()
@@ -55,11 +63,10 @@ class Watchdog:
         *,
         keep: tuple[int, ...] = (),
         then: Then = NOTHING_MORE,
-        meanwhile: Callable[[], object] = lambda: None,
     ) -> Watchdog:
         """Start it and wait until it watches. Raises CannotRun.
 
-        ``keep``: descriptors (leases) it holds as long as it lives. ``meanwhile``: what to do while its interpreter starts.
+        ``keep``: descriptors (leases) it holds as long as it lives.
         """
         me = stat_of(os.getpid())
         assert me is not None
@@ -75,7 +82,6 @@ class Watchdog:
                 pass_fds=keep,
                 env={**os.environ, **then.env},
             )
-        meanwhile()
         assert process.stdout is not None
         with process.stdout as out:
             readable, _, _ = select.select([out], [], [], _READY_WITHIN_S)
@@ -92,9 +98,13 @@ class Watchdog:
         return self._process.pid
 
     def show_life(self, loop: asyncio.AbstractEventLoop) -> None:
-        """Give a sign of life now, and again and again for as long as the loop turns and nobody says ``leave``."""
+        """Give a sign of life now, and again and again for as long as the loop turns and nobody says ``leave``.
+
+        The command that started the run renews its lease, so there is no sign while that command is stopped.
+        """
+        command = stat_of(os.getppid())
         with contextlib.suppress(OSError):  # that it died is told elsewhere; that the pipe is full, it has had enough of them
-            self._signs.write(b".")
+            self._signs.write(b"" if command is not None and command[0] == "T" else b".")
         self._next_sign = loop.call_later(_SIGN_EVERY_S, self.show_life, loop)
 
     def on_death(self, loop: asyncio.AbstractEventLoop, tell: Callable[[], None]) -> None:

@@ -23,8 +23,9 @@ from meshkit_chaos.environments.processes import stat_of
 from meshkit_chaos.environments.syscalls import pidfd_open, pidfd_send_signal
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.record import Record, outstanding
-from meshkit_chaos.journal.store import JOURNAL, read_lines
+from meshkit_chaos.journal.tail import JournalTail
 from meshkit_chaos.run.cleaning import Cleaner
+from meshkit_chaos.run.watchdog import COMMAND_PROCESS
 
 _LOOK_EVERY_MS: Final = 100
 _LONGEST_LOOK_NS: Final = 2 * _LOOK_EVERY_MS * 10**6
@@ -42,7 +43,7 @@ def main() -> int:
         signal.signal(number, signal.SIG_IGN)
     runner = _open_runner(pid, started)
     clock = SystemClock()
-    tail = _Tail(folder / JOURNAL)
+    tail = _Tail(folder)
     tail.deadline()
     cleaner = Cleaner(folder, tail.record, clock, leases=tuple(map(int, sys.argv[4:end])))
     with contextlib.suppress(BrokenPipeError):  # the runner died while we began: all the more there is to be done
@@ -54,9 +55,16 @@ def main() -> int:
         return 3  # nothing was begun that could be undone
     if not asyncio.run(cleaner.clean(tail.record, reason)):
         return 3
-    if sys.argv[end + 1 :]:
+    if sys.argv[end + 1 :] and not _command_goes_on():
         subprocess.run(sys.argv[end + 1 :], stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, check=False)
     return 0
+
+
+def _command_goes_on() -> bool:
+    """Whether the command that started the run is alive. It then gives its lease back by itself, after its last run."""
+    pid, _, started = os.environ.get(COMMAND_PROCESS, "0@0").partition("@")
+    stat = stat_of(int(pid))
+    return stat is not None and stat[0] not in {"Z", "X"} and stat[1] == int(started)
 
 
 def _open_runner(pid: int, started: int) -> int | None:
@@ -87,7 +95,7 @@ def _watch(tail: _Tail, runner: int | None, clock: Clock, signs: SignsOfLife) ->
                 pidfd_send_signal(runner, signal.SIGKILL)
             select.select([runner], [], [], 2)
             why = "a deadline passed" if late else f"no sign of life for {signs.limit_ns // 10**9} s"
-            return f"{why}: the runner hung and was killed"
+            return f"{why}: the runner hung or was too slow, and was killed"
     tail.deadline()
     return None if tail.finished else "the runner died"
 
@@ -123,32 +131,13 @@ class SignsOfLife:
         return stat is None or stat[0] == "D"
 
 
-class _Tail:
-    """Reads what was appended since the last look. What was read once is known, also when the journal is gone."""
-
-    def __init__(self, path: Path) -> None:
-        self._path = path
-        self._offset = 0
-        self._entries: list[ev.Entry] = []
-        self._deadline: int | None = None
-
-    @property
-    def finished(self) -> bool:
-        return bool(self._entries) and isinstance(self._entries[-1].event, ev.RunFinished)
-
-    @property
-    def record(self) -> Record:
-        return Record(entries=tuple(self._entries))
+class _Tail(JournalTail):
+    _deadline: int | None = None
 
     def deadline(self) -> int | None:
-        """The earliest deadline of what is in force."""
-        with contextlib.suppress(OSError), self._path.open("rb") as file:
-            file.seek(self._offset)
-            entries, read, _ = read_lines(file.read(), first=len(self._entries))
-            if entries:
-                self._offset += read
-                self._entries += entries
-                self._deadline = earliest_deadline(self.record)
+        """Read on, and return the earliest deadline of what is in force."""
+        if self.read():
+            self._deadline = earliest_deadline(self.record)
         return self._deadline
 
 

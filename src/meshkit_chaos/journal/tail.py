@@ -1,0 +1,37 @@
+"""Follow a journal that another process writes."""
+
+from __future__ import annotations
+
+import contextlib
+from pathlib import Path
+
+from meshkit_chaos.journal import events as ev
+from meshkit_chaos.journal.record import Record
+from meshkit_chaos.journal.store import JOURNAL, read_lines
+
+
+class JournalTail:
+    """Keeps what it has read, also when the journal is deleted afterwards."""
+
+    def __init__(self, run_folder: Path) -> None:
+        self._path = run_folder / JOURNAL
+        self._offset = 0
+        self._entries: list[ev.Entry] = []
+
+    @property
+    def finished(self) -> bool:
+        return bool(self._entries) and isinstance(self._entries[-1].event, ev.RunFinished)
+
+    @property
+    def record(self) -> Record:
+        return Record(entries=tuple(self._entries))
+
+    def read(self) -> list[ev.Entry]:
+        """The entries that were appended since the last call."""
+        with contextlib.suppress(OSError), self._path.open("rb") as file:
+            file.seek(self._offset)
+            entries, read, _ = read_lines(file.read(), first=len(self._entries))
+            self._offset += read
+            self._entries += entries
+            return entries
+        return []

@@ -1,0 +1,26 @@
+"""Stop a command together with the process of its current run."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import signal
+from pathlib import Path
+
+
+def run_processes(command: int) -> list[int]:
+    """The children that a command has forked for runs. They have its command line."""
+    own, found = Path(f"/proc/{command}/cmdline").read_bytes(), []
+    for process in Path("/proc").glob("[0-9]*"):
+        with contextlib.suppress(OSError):
+            parent = int((process / "stat").read_text().rpartition(")")[2].split()[1])
+            if parent == command and (process / "cmdline").read_bytes() == own:
+                found.append(int(process.name))
+    return found
+
+
+def stop_command(command: int) -> None:
+    os.kill(command, signal.SIGSTOP)
+    for runner in run_processes(command):
+        with contextlib.suppress(ProcessLookupError):
+            os.kill(runner, signal.SIGSTOP)
