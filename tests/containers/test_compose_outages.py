@@ -15,6 +15,7 @@ from small_project import MESH, SCENARIOS, SERVER, deployed, write_project
 from test_compose_crashes import reach
 
 from meshkit_chaos.journal.events import FaultInjected
+from meshkit_chaos.network.stopwatch import MemberTimeout
 from meshkit_chaos.slo import Duration, TcpCheck
 
 pytestmark = [pytest.mark.slow, pytest.mark.lab]
@@ -66,6 +67,25 @@ def test_probes_do_not_wait_for_inspect(tmp_path: Path, engine: OwnEngine, monke
                 passed.clear()
                 assert (await mesh.check("node-1", TcpCheck(address="node-1:8080"), Duration.parse("30s"))).ok
                 assert inspect not in b"".join(passed)
+
+    asyncio.run(probe())
+
+
+def test_a_slow_engine_does_not_use_up_a_probes_timeout(
+    tmp_path: Path, engine: OwnEngine, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The address lookup takes longer than the timeout, and the member still answers in time."""
+    delay = [0.0]
+
+    async def probe() -> None:
+        async with relayed(engine, lambda _: asyncio.sleep(delay[0])) as host:
+            monkeypatch.setenv("DOCKER_HOST", host)
+            async with deployed(tmp_path, ONE, ALONE) as mesh:
+                delay[0] = 0.3
+                async with (timeout := MemberTimeout(Duration.parse("500ms"))):
+                    assert (await mesh.check("node-1", TcpCheck(address="node-1:8080"), Duration.parse("500ms"))).ok
+                delay[0] = 0
+                assert timeout.stopwatch.preparing > 0.5
 
     asyncio.run(probe())
 

@@ -71,7 +71,7 @@ def asked(**named: object) -> Callable[[int], Check]:
         ({"path": "me", "equals_path": "leader"}, http(b'{"me": 7}'), False, "me is 7"),
         ({"path": "a"}, http(b"<html>"), False, "the answer is not JSON"),
         ({"path": "a"}, http(b"[" * 100_000), False, "the answer is not JSON"),
-        ({"path": "a"}, http(b'"' + b"x" * (2 * 2**20) + b'"'), False, "the answer is not JSON"),
+        ({"path": "a"}, http(b'"' + b"x" * (2 * 2**20) + b'"'), False, "the answer is larger"),
         ({"path": "a"}, http(b""), False, "the answer is not JSON"),
         ({}, b"SSH-2.0-OpenSSH\r\n", False, ""),
         ({}, b"", False, ""),
@@ -131,7 +131,7 @@ def test_a_server_that_never_answers_fails_in_time() -> None:
 
 def test_an_endless_answer_is_cut() -> None:
     """A server that never stops talking does not fill our memory."""
-    assert checked(asked(path="a"), _endless).detail.startswith("the answer is not JSON")
+    assert checked(asked(path="a"), _endless).detail.startswith("the answer is larger")
 
 
 @pytest.mark.parametrize("url", ["http://127.0.0.1:1/", "http://[::bad/", "nonsense", "http://127.0.0.1:99999/"])
@@ -271,3 +271,42 @@ JSON = st.recursive(
 def test_any_path_into_any_document_is_survived(document: object, path: str) -> None:
     """A path finds something or nothing; it never raises."""
     dotted(document, path)
+
+
+@pytest.mark.parametrize(
+    "answer",
+    [
+        b"HTTP/1.1 200 OK\r\ncontent-length: 10\r\n\r\n",
+        b"HTTP/1.1 200 OK\r\ncontent-length: 10\r\n\r\nhalf",
+        b"HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n4\r\nhalf\r\n",
+        b"HTTP/1.1 200 OK\r\ncontent-length: 3000000\r\n\r\n" + b"x" * 2_000_000,
+    ],
+    ids=["no body", "half a body", "no last chunk", "half a large body"],
+)
+def test_a_response_that_breaks_off_is_a_failure(answer: bytes) -> None:
+    """A good status is not enough."""
+    result = checked(asked(), saying(answer), within=SECOND * 30)
+    assert (result.ok, "broke off" in result.detail) == (False, True)
+
+
+def test_a_large_whole_response_succeeds() -> None:
+    """Only a response that is searched for a path has a size limit."""
+    assert checked(asked(), saying(http(b"x" * 3_000_000)), within=SECOND * 30).ok
+
+
+@pytest.mark.parametrize(
+    ("check", "answer"),
+    [
+        (asked(), http(b"warming-up", "503 Busy")),
+        (asked(path="state", equals="ok"), http(b'{"state": "warming-up"}')),
+        (asked(path="state"), http(b'{"error": "warming-up"}')),
+        (asked(path="state"), http(b"<p>warming-up</p>")),
+        (lambda port: TcpCheck(address=f"localhost:{port}", send="PING\r\n\r\n", expect="PONG"), b"-ERR warming-up"),
+        (lambda _: CommandCheck(argv=("sh", "-c", "echo first; echo warming-up >&2; exit 3")), b""),
+    ],
+    ids=["status", "value", "no key", "no JSON", "tcp", "command"],
+)
+def test_a_failed_check_says_what_it_received(check: Callable[[int], Check], answer: bytes) -> None:
+    """The member's own words are in the result."""
+    result = checked(check, saying(answer), within=SECOND * 30)
+    assert (result.ok, "warming-up" in result.detail) == (False, True), result.detail

@@ -327,7 +327,7 @@ def test_a_relapse_that_the_revert_caused_is_not_counted_as_convergence() -> Non
 
     healed = judge(blip(8 * S).record())
     assert healed.verdict == "pass"
-    assert "another objective counts from" in told(healed, "converges").hint
+    assert "a later outage" in told(healed, "converges").hint
     assert judge(blip(60 * S).record()).verdict == "fail"
 
 

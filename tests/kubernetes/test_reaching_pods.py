@@ -28,7 +28,8 @@ from meshkit_chaos.faults import (
     Kill,
 )
 from meshkit_chaos.measure.loopback import Answer, Request, serving
-from meshkit_chaos.slo import HttpCheck, TcpCheck
+from meshkit_chaos.network.stopwatch import MemberTimeout
+from meshkit_chaos.slo import Duration, HttpCheck, TcpCheck
 
 URL = "http://${member.host}:2379"
 ADDRESS = "${member.host}:2379"
@@ -159,3 +160,24 @@ async def test_a_connection_to_the_proxy_outlives_an_answer_that_nobody_reads() 
         await proxy.send("mesh", "etcd-1", request)
         assert len(connections) == 2, "a pod must not take the connection of another"
         await connection.close()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("reach", ["auto", "port-forward"])
+@in_loop
+async def test_a_stalled_api_server_is_not_the_members_failure(tmp_path: Path, reach: str) -> None:
+    """The check is unknown while the server stalls, and a known failure once the member is dead."""
+
+    async with echoing(tmp_path) as world:
+        mesh = world.open(members=ONE, reach=reach)
+        assert (await mesh.check("etcd-0", HttpCheck(url=URL), MINUTE)).ok
+        world.cluster.behaviour.stalled = True
+        with pytest.raises(TimeoutError):
+            async with (stalled := MemberTimeout(Duration.parse("500ms"))):
+                await mesh.check("etcd-0", HttpCheck(url=URL), MINUTE)
+        world.cluster.behaviour.stalled = False
+        assert stalled.stopwatch.doubt(succeeded=False)
+        await mesh.pull(Kill("etcd-0"))
+        async with (dead := MemberTimeout(MINUTE)):
+            assert not (await mesh.check("etcd-0", HttpCheck(url=URL), MINUTE)).ok
+        assert not dead.stopwatch.doubt(succeeded=False)

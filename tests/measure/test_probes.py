@@ -118,37 +118,11 @@ def test_a_check_that_runs_out_of_time_has_failed_for_that_long() -> None:
     assert all(round_.failed == {} for round_, _ in rounds)
 
 
-@pytest.mark.parametrize(("held_up_ms", "late"), [(5, False), (72, True)])
-def test_a_failure_while_the_asker_was_held_up_is_not_the_members(held_up_ms: int, late: bool) -> None:
-    """0.272 s of a time-out of 0.2 s: nobody knows whether the member would have answered."""
-
-    def make(loop: VirtualLoop) -> RunCheck:
-        async def check(member: str, check: Check, within: Duration) -> CheckResult:
-            loop.call_later(0.1999999, loop.hang, held_up_ms * MS)
-            await asyncio.sleep(99)
-            return CheckResult(True, "too late")
-
-        return check
-
-    ((round_, samples),) = probed(make, probe=a_probe(timeout="200ms"), until=0.05)
-    if late:
-        assert round_.failed == {"n1": "the probe itself was late: 272ms passed, and its time-out is 200ms"}
-        assert not samples
-    else:
-        assert (round_.failed, value(samples, "n1", "probe_success")) == ({}, 0.0)
-
-
-def test_checks_that_find_no_free_slot_have_failed() -> None:
-    """With the cap reached, a tick counts as failed with the time until a slot came free."""
-    assert shown(probed(slow_until(0.55), until=0.65, max_outstanding=2)) == [
-        (0, 1.0, 550),
-        (100, 1.0, 450),
-        (200, 0.0, 350),
-        (300, 0.0, 250),
-        (400, 0.0, 150),
-        (500, 0.0, 50),
-        (600, 1.0, 10),
-    ]
+def test_a_check_that_finds_no_free_slot_has_no_result() -> None:
+    """It was never sent, so it says nothing about the member."""
+    rounds = probed(slow_until(0.35), until=0.45, max_outstanding=2)
+    assert shown(rounds) == [(0, 1.0, 350), (100, 1.0, 250), (200, None, None), (300, None, None), (400, 1.0, 10)]
+    assert [list(round_.failed) for round_, _ in rounds] == [[], [], ["n1"], ["n1"], []]
 
 
 def test_a_check_that_shrugs_off_its_time_out_holds_nothing_up() -> None:
@@ -167,7 +141,7 @@ def test_a_check_that_shrugs_off_its_time_out_holds_nothing_up() -> None:
         return check
 
     rounds = probed(make, probe=a_probe(timeout="100ms"), until=0.35, max_outstanding=1)
-    assert shown(rounds) == [(0, 0.0, 100), (100, 0.0, 100), (200, 0.0, 100), (300, 0.0, 100)]
+    assert shown(rounds) == [(0, 0.0, 100), (100, None, None), (200, None, None), (300, None, None)]
     assert len(running) == 1
 
 
@@ -284,8 +258,8 @@ def test_nobody_to_check_is_refused() -> None:
 
 
 @settings(deadline=None, max_examples=examples(60))
-@given(st.lists(st.integers(0, 400), min_size=1, max_size=20), st.integers(1, 4), st.integers(1, 300))
-def test_each_tick_is_answered_once_whatever_the_delays(delays: list[int], most: int, timeout: int) -> None:
+@given(st.lists(st.integers(0, 400), min_size=1, max_size=20), st.integers(1, 300))
+def test_each_tick_is_answered_once_whatever_the_delays(delays: list[int], timeout: int) -> None:
     """For any answering times each tick has one value a member, in order, bounded by the time-out."""
     asked = iter(delays * 100)
 
@@ -297,7 +271,7 @@ def test_each_tick_is_answered_once_whatever_the_delays(delays: list[int], most:
         return check
 
     probe = a_probe(every="50ms", timeout=f"{timeout}ms")
-    got = probed(make, probe=probe, until=1.02, members=("n1", "n2"), max_outstanding=most)
+    got = probed(make, probe=probe, until=1.02, members=("n1", "n2"))
     assert [round_.tick // MS for round_, _ in got] == list(range(0, 1021, 50))
     for member in ("n1", "n2"):
         for _, success, spent in shown(got, member):

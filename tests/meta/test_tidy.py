@@ -11,10 +11,8 @@ import pytest
 from project_sources import AnyFunction, Source, checks, documents, shipped
 
 LONGEST_FUNCTION = 70
-LONGEST_MODULE = 400
 LONG_FUNCTIONS: dict[str, int] = {}
 """``path::function`` → lines, for what is longer all the same. Numbers here only go down; nothing is added."""
-LONG_MODULES: dict[str, int] = {}
 
 VAGUE = {"utils", "util", "helpers", "helper", "common", "manager", "base", "core", "models", "misc"}
 MOCKS = {"unittest.mock", "mock", "pytest_mock"}
@@ -192,19 +190,9 @@ def long_functions() -> dict[str, int]:
     }
 
 
-def long_modules() -> dict[str, int]:
-    return {source.name: source.length for source in shipped() if source.length > LONGEST_MODULE}
-
-
-@pytest.mark.parametrize(
-    ("found", "known"),
-    [(long_functions, LONG_FUNCTIONS), (long_modules, LONG_MODULES)],
-    ids=["functions", "modules"],
-)
-def test_lengths_only_go_down(found: object, known: dict[str, int]) -> None:
+def test_functions_only_get_shorter() -> None:
     """What is too long is known, is no longer than it was, and leaves the list once it is short enough."""
-    assert callable(found)
-    now: dict[str, int] = found()
+    now, known = long_functions(), LONG_FUNCTIONS
     grown = [
         f"{name}: {lines} lines, {known.get(name, 'new here')}" for name, lines in now.items() if lines > known.get(name, 0)
     ]

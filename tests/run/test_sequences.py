@@ -204,8 +204,8 @@ def test_a_repeat_keeps_its_time(tmp_path: Path) -> None:
     assert [round((later - earlier) / SECOND, 1) for (_, earlier), (_, later) in pairwise(begun)] == [2.0, 2.0, 2.0]
 
 
-def test_objectives_count_from_the_first_and_the_last_time(tmp_path: Path) -> None:
-    """``after`` names a step: to converge counts from its first injection, to recover from its last revert."""
+def test_objectives_judge_each_repetition_of_their_step(tmp_path: Path) -> None:
+    """``after`` names a step: ``converge`` counts from each of its injections, and ``recover`` from each of its reverts."""
     objectives = "[{converge: one-leader, within: 9s, after: dies}, {recover: one-leader, within: 5s, after: dies}]"
     steps = "[{repeat: 2, every: 4s, steps: [{fault: kill, id: dies, target: {role: leader}, hold: 2s}]}]"
     ran = run(tmp_path, steps, objectives=objectives)
@@ -216,7 +216,7 @@ def test_objectives_count_from_the_first_and_the_last_time(tmp_path: Path) -> No
     )
     assert converge.measured is not None, converge.sentence
     assert converge.measured.hi is not None
-    assert converge.measured.hi > 4 * SECOND, "the second time is after the first injection too"
+    assert converge.measured.hi < 2 * SECOND, "each outage belongs to its own injection"
     assert recover.verdict == "pass", recover.sentence
 
 

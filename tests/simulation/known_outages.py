@@ -118,7 +118,7 @@ def known(seed: int, *, least: int = 1) -> Known:
     hit = begun + rng.randint(0, acting)
     form: Literal["converge", "recover"] = rng.choice(["converge", "converge", "recover"])
     watched = limit + settle
-    reverting = begun + acting + 1 + rng.randrange(watched)
+    reverting = begun + acting + 1 + rng.randrange(max(1, watched - acting - 1))
     undoing = rng.choice([0, every // 10, every])
     restored = reverting + rng.randint(0, undoing)
     last_act = begun + acting if form == "converge" else reverting + undoing
@@ -143,7 +143,7 @@ def known(seed: int, *, least: int = 1) -> Known:
     )
     _trouble(draw)
     truth = _truth(draw, hit if form == "converge" else restored)
-    indicator = _indicator(rng, shape, every)
+    indicator = _indicator(rng, shape, every, may_probe=draw.victim is None)
     objective = Objective(
         id="o",
         form=form,
@@ -221,9 +221,10 @@ def _truth(draw: _Draw, act: int) -> int | None:
     return max(0, draw.outages[-1][1] - act) if draw.outages[-1][1] < draw.ended else None
 
 
-def _indicator(rng: Random, shape: Shape, every: int) -> Indicator:
+def _indicator(rng: Random, shape: Shape, every: int, *, may_probe: bool) -> Indicator:
+    """A probe of a member that a fault holds gives a sample, where a scrape gives none."""
     query, _ = QUERIES[shape]
-    if shape in ("any", "all") and rng.random() < 0.5:
+    if shape in ("any", "all") and may_probe and rng.random() < 0.5:
         probe = Probe(name="knock", check=TcpCheck(address="h:1"), every=Duration(every), timeout=Duration(every))
         return Indicator(
             name="i", query=query.replace("ok", "probe_success"), band=Band("==", 1.0), source="knock", probe=probe

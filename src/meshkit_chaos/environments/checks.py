@@ -1,14 +1,15 @@
-"""Run one check against one member. A failed check is a result; only our own faults raise."""
+"""Run one check against one member. A failed check is a result that says what was received; only our own bugs raise."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
 import json
+import math
 import os
 import re
 import signal
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
 import httpx2
@@ -20,11 +21,14 @@ from meshkit_chaos.environments.secrets import Secrets
 from meshkit_chaos.environments.templates import each_text, render_check
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.network.clients import ONLY_LOOKS
+from meshkit_chaos.network.stopwatch import MemberTimeout, instrument_failed
 from meshkit_chaos.slo import Check, CheckResult, CommandCheck, Duration, HttpCheck, TcpCheck
 
 _LARGEST_ANSWER: Final = 1024 * 1024
 _PIECE: Final = 65536
-_QUOTED: Final = 60
+_QUOTED: Final = 4096
+"""How much of an answer is kept. It is shortened further only once secrets have been removed from it."""
+_LONGEST_DETAIL: Final = 160
 _ABSENT: Final = object()
 _QUOTED_NUMBER: Final = re.compile(r"-?[0-9]{1,300}(\.[0-9]{1,300})?", re.ASCII)
 
@@ -45,10 +49,31 @@ async def run_secretly(
     A command that the operator did not allow is not run.
     """
     if isinstance(check, CommandCheck) and check.argv not in may_run:
-        return CheckResult(False, f"the command {check.argv[0]!r} was not allowed (--allow-commands)")
+        return not_checked(f"the command {check.argv[0]!r} was not allowed (--allow-commands)")
     filled = each_text(render_check(check, values), secrets.reveal)
     result = await run_check(filled, client=client, timeout=timeout, marker=marker, reach=reach)
-    return CheckResult(result.ok, secrets.redactor.text(result.detail), result.value)
+    return CheckResult(result.ok, _one_line(secrets.redactor.text(result.detail)), result.value)
+
+
+def not_checked(reason: str) -> CheckResult:
+    """The result of a check that never reached the member. A probe records it as unknown."""
+    instrument_failed(reason)
+    return CheckResult(False, reason)
+
+
+def command_result(program: str, status: int, output: str) -> CheckResult:
+    """``output`` is the end of what the command printed."""
+    last_line = output.strip().rpartition("\n")[2] if status else ""
+    return CheckResult(status == 0, f"{program!r} ended with status {status}" + (f": {last_line}" if last_line else ""))
+
+
+def _one_line(text: str) -> str:
+    line = " ".join("".join(one if one.isprintable() else " " for one in text).split())
+    return line if len(line) <= _LONGEST_DETAIL else line[: _LONGEST_DETAIL - 1] + "…"
+
+
+def _quoted(data: bytes | bytearray) -> str:
+    return data[:_QUOTED].decode(errors="replace").strip() or "(empty)"
 
 
 async def run_check(
@@ -59,12 +84,12 @@ async def run_check(
     marker: str = "",
     reach: Reach = FROM_HERE,
 ) -> CheckResult:
-    """Run it; whatever does not answer within ``timeout`` has failed. A command bears ``marker``, where one is given.
+    """Run it; a member that does not answer within ``timeout`` has failed. A command bears ``marker``, where one is given.
 
     ``reach``: from where TCP is connected and commands are run; ``client`` knows it by itself.
     """
     try:
-        async with asyncio.timeout(timeout.seconds):
+        async with MemberTimeout(timeout):
             match check:
                 case HttpCheck():
                     return await _http(check, client)
@@ -77,28 +102,44 @@ async def run_check(
 
 
 async def _http(check: HttpCheck, client: httpx2.AsyncClient) -> CheckResult:
+    """It succeeds only once the whole response has arrived."""
+    began = ""
     try:
         asked = client.stream(check.method, check.url, content=check.body, headers=check.headers, extensions={**ONLY_LOOKS})
         async with asked as answer:
-            if answer.status_code not in check.status:
-                return CheckResult(False, f"status {answer.status_code}, expected {', '.join(map(str, check.status))}")
-            if check.path is None:
-                return CheckResult(True, f"status {answer.status_code}")
-            data = await _read(answer)
+            began = f"status {answer.status_code}"
+            data = await _read(answer, up_to=_wanted(check, answer))
     except (httpx2.HTTPError, httpx2.InvalidURL, OSError) as error:
-        return CheckResult(False, str(error) or type(error).__name__)
+        cause = str(error) or type(error).__name__
+        return CheckResult(False, f"the response with {began} broke off: {cause}" if began else cause)
     except ExceptionGroup as group:  # the transport's own, for a port that cannot be one
         return CheckResult(False, str(group.exceptions[0]))
-    return _compare(check, data)
+    if answer.status_code not in check.status:
+        body = f": {_quoted(data)}" if data.strip() else ""
+        return CheckResult(False, f"{began}, expected {', '.join(map(str, check.status))}{body}")
+    if check.path is not None and len(data) > _LARGEST_ANSWER:
+        return CheckResult(False, f"the answer is larger than {_LARGEST_ANSWER} bytes, so `path` cannot be looked up")
+    return CheckResult(True, began) if check.path is None else _compare(check, data)
 
 
-async def _read(answer: httpx2.Response) -> bytes:
-    data = b""
+def _wanted(check: HttpCheck, answer: httpx2.Response) -> float:
+    """After how many bytes the check has failed whatever follows."""
+    if answer.status_code not in check.status:
+        return 0
+    return math.inf if check.path is None else _LARGEST_ANSWER
+
+
+async def _read(answer: httpx2.Response, *, up_to: float) -> bytes:
+    """Read the body until it ends or exceeds ``up_to`` bytes, and return its start."""
+    if answer.is_closed:  # a simulated member's response is complete from the start
+        return answer.content
+    data = bytearray()
     async for chunk in answer.aiter_bytes():
-        data += chunk
-        if len(data) > _LARGEST_ANSWER:
+        if len(data) <= _LARGEST_ANSWER:
+            data += chunk
+        if len(data) > up_to:
             break
-    return data
+    return bytes(data)
 
 
 def _compare(check: HttpCheck, data: bytes) -> CheckResult:
@@ -106,10 +147,10 @@ def _compare(check: HttpCheck, data: bytes) -> CheckResult:
     try:
         document = json.loads(data)
     except (ValueError, RecursionError):
-        return CheckResult(False, f"the answer is not JSON: {data[:60]!r}")
+        return CheckResult(False, f"the answer is not JSON: {_quoted(data)}")
     found = dotted(document, check.path)
     if found is _ABSENT:
-        return CheckResult(False, f"the answer has no {check.path}")
+        return CheckResult(False, f"the answer has no {check.path}: {_quoted(data)}")
     return CheckResult(_fits(check, found, document), f"{check.path} is {found!r}", _number(found))
 
 
@@ -179,31 +220,53 @@ async def _talk(check: TcpCheck, reader: asyncio.StreamReader, writer: asyncio.S
         if found >= 0 and (end < 0 or found + len(expected) <= end + len(over)):
             return CheckResult(True, f"the answer has {check.expect!r}")
         if end >= 0 or not piece:
-            return CheckResult(False, f"the answer has no {check.expect!r}: {bytes(answer[:_QUOTED])!r}")
+            return CheckResult(False, f"the answer has no {check.expect!r}: {_quoted(answer)}")
     return CheckResult(False, f"the first {_LARGEST_ANSWER} bytes of the answer have no {check.expect!r}")
 
 
 async def _command(check: CommandCheck, marker: str, reach: Reach) -> CheckResult:
     marked = {MARKER_VARIABLE: marker} if marker else {}  # so that it ends with the members when nobody else can end it
+    with _output_pipe() as (pipe, output):
+        try:
+            async with reach.way_in() as way:
+                process = await asyncio.create_subprocess_exec(
+                    *((*way.words, check.argv[0]) if way.words else ()),
+                    *check.argv,
+                    stdin=asyncio.subprocess.DEVNULL,
+                    stdout=pipe,
+                    stderr=pipe,
+                    start_new_session=True,
+                    env={**os.environ, **marked},
+                    pass_fds=way.descriptors,
+                )
+        except (OSError, ValueError, EnvironmentProblem) as error:
+            return not_checked(f"{check.argv[0]!r} cannot be run: {error}")
+        try:
+            status = await process.wait()
+        except asyncio.CancelledError:
+            with contextlib.suppress(ProcessLookupError):
+                os.killpg(process.pid, signal.SIGKILL)
+            await process.wait()
+            raise
+    return command_result(check.argv[0], status, output.decode(errors="replace"))
+
+
+@contextlib.contextmanager
+def _output_pipe() -> Iterator[tuple[int, bytearray]]:
+    """A pipe to write to, and the end of what was written. A pipe of asyncio would also wait for the command's children."""
+    reading, writing = os.pipe()
+    os.set_blocking(reading, False)
+    loop, output = asyncio.get_running_loop(), bytearray()
+
+    def read() -> None:
+        with contextlib.suppress(BlockingIOError):
+            output[:] = (output + os.read(reading, _PIECE))[-_QUOTED:]
+
+    loop.add_reader(reading, read)
     try:
-        async with reach.way_in() as way:
-            process = await asyncio.create_subprocess_exec(
-                *((*way.words, check.argv[0]) if way.words else ()),
-                *check.argv,
-                stdin=asyncio.subprocess.DEVNULL,
-                stdout=asyncio.subprocess.DEVNULL,
-                stderr=asyncio.subprocess.DEVNULL,
-                start_new_session=True,
-                env={**os.environ, **marked},
-                pass_fds=way.descriptors,
-            )
-    except (OSError, ValueError, EnvironmentProblem) as error:
-        return CheckResult(False, f"{check.argv[0]!r} cannot be run: {error}")
-    try:
-        status = await process.wait()
-    except asyncio.CancelledError:
-        with contextlib.suppress(ProcessLookupError):
-            os.killpg(process.pid, signal.SIGKILL)
-        await process.wait()
-        raise
-    return CheckResult(status == 0, f"{check.argv[0]!r} ended with status {status}")
+        yield writing, output
+    finally:
+        read()
+        loop.remove_reader(reading)
+        os.close(reading)
+        os.close(writing)

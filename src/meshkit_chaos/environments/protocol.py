@@ -115,6 +115,15 @@ class SeesStarts(Protocol):
 
 
 @runtime_checkable
+class BoundsStarts(Protocol):
+    """A ``SeesStarts`` that also knows the earliest time at which a member can have started."""
+
+    def started_after(self, member: str) -> int | None:
+        """In monotonic ns, or None where it is not known."""
+        ...
+
+
+@runtime_checkable
 class PullsTogether(Protocol):
     """An environment that takes all calls of an injection at once, because each is slow, or must be told when to end."""
 

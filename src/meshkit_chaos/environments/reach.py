@@ -6,11 +6,11 @@ behind all its links, so no policy on them touches what is observed.
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import AsyncIterator
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from typing import Final, Protocol
 
+from meshkit_chaos.network.connections import connect
 from meshkit_chaos.network.lab import Lab, Streams, Way
 
 
@@ -28,7 +28,7 @@ class FromHere:
     """As any program of this machine."""
 
     async def connect(self, host: str, port: int) -> Streams:
-        return await asyncio.open_connection(host, port)
+        return await connect(host, port)
 
     @asynccontextmanager
     async def way_in(self) -> AsyncIterator[Way]:

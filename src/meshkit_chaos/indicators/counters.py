@@ -12,6 +12,7 @@ from __future__ import annotations
 from msgspec import Struct
 from msgspec.structs import replace
 
+from meshkit_chaos.faults import CATALOGUE
 from meshkit_chaos.indicators.facts import Facts
 from meshkit_chaos.indicators.rounds import Attendance, held_during, restarted_during, silence
 from meshkit_chaos.journal.record import FaultWindow
@@ -107,7 +108,21 @@ class Counters:
         if earlier is None or (earlier.reason and last is None):
             return None
         rise, doubt = _rise(labels, later.values[labels], last, later, facts.windows, present=labels in earlier.values)
-        return _Step(rise, doubt, last.since if last is not None and earlier.reason else self._since, later.round.end)
+        since = self._since
+        if last is not None and earlier.reason:
+            since = last.since
+        elif last is not None and labels not in earlier.values:
+            since = min(since, _counting_since(label(labels, "member"), last.since, facts.windows))
+        return _Step(rise, doubt, since, later.round.end)
+
+
+def _counting_since(member: str, last_seen: int, windows: tuple[FaultWindow, ...]) -> int:
+    """Since when a member that is seen again may have counted unseen, such as while it started."""
+    for window in windows:
+        if member in window.members and window.silences and window.intended >= last_seen:
+            stopped = window.fault in CATALOGUE and CATALOGUE[window.fault].silences and not window.restarts
+            return window.starting or (window.revert_intended if stopped else None) or window.intended
+    return last_seen
 
 
 def _look(storage: Storage, evaluator: Evaluator, a_round: Round, windows: tuple[FaultWindow, ...]) -> _Look:

@@ -22,6 +22,7 @@ from meshkit_chaos.indicators.duplicate_targets import DuplicateTargets
 from meshkit_chaos.indicators.facts import Facts
 from meshkit_chaos.indicators.hidden_evidence import assess_with_evidence, may_hide_evidence
 from meshkit_chaos.indicators.inputs import source_of, source_of_series, sources_of
+from meshkit_chaos.indicators.probe_rounds import PROBE_DURATION, StalledDurations, despite_missing_results, what_was_received
 from meshkit_chaos.indicators.rounds import Attendance, held_during, silence
 from meshkit_chaos.indicators.rule_age import RuleAge
 from meshkit_chaos.journal.samples import Round, Samples
@@ -126,6 +127,8 @@ class _Looking:
         self._may_hide = may_hide_evidence(evaluator.query)
         self._despite_silence = indicator.alert and fires_despite_silence(evaluator.query)
         self._duplicates = DuplicateTargets(evaluator)
+        timed = PROBE_DURATION in evaluator.query.metric_names
+        self._durations = StalledDurations(indicator, evaluator.settings) if timed else None
         self._since = first.start
 
     def at(self, storage: Storage, a_round: Round, facts: Facts) -> IndicatorPoint | None:
@@ -143,6 +146,8 @@ class _Looking:
         held = held_during(facts.windows, a_round.start, a_round.end) if a_round.failed else frozenset()
         lack = self._attendance.lack(storage, a_round, facts) if self._attendance is not None else ""
         silent = silence(a_round, held)
+        if silent and (value := despite_missing_results(self._indicator, storage, a_round)) is not None:
+            return _point(a_round, Assessment(value=value, state=self._indicator.band.assess(value)))
         # An alert that fires is bad even if the round is incomplete, unless the gap may be the reason why it fires.
         may_fire = self._indicator.alert and (not silent or self._fires_through(a_round))
         if (silent or lack) and not may_fire:
@@ -150,9 +155,9 @@ class _Looking:
         found = self._assess(storage, a_round.tick, facts)
         if (silent or lack) and found.state != "bad":
             return unknown(a_round, silent or lack)
-        return IndicatorPoint(
-            tick=a_round.tick, start=a_round.start, end=a_round.end, value=found.value, state=found.state, reason=found.reason
-        )
+        if self._durations is not None and (doubt := self._durations.doubt(storage, a_round.tick, found.state)):
+            return unknown(a_round, doubt)
+        return _point(a_round, found)
 
     def _fires_through(self, a_round: Round) -> bool:
         """Whether the round has no other flaw than failed scrapes, and the alert does not depend on what they hide."""
@@ -162,6 +167,13 @@ class _Looking:
         if self._may_hide:
             return assess_with_evidence(self._assessor, storage, tick, facts, skip=self._indicator.missing == "skip")
         return self._assessor.at(storage, tick)
+
+
+def _point(a_round: Round, found: Assessment) -> IndicatorPoint:
+    reason = found.reason or (what_was_received(a_round) if found.state == "bad" else "")
+    return IndicatorPoint(
+        tick=a_round.tick, start=a_round.start, end=a_round.end, value=found.value, state=found.state, reason=reason
+    )
 
 
 def unknown(a_round: Round, reason: str) -> IndicatorPoint:

@@ -2,11 +2,17 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+from typing import Final
+
 from meshkit_chaos.faults import Start
 from meshkit_chaos.indicators.facts import Facts
+from meshkit_chaos.indicators.inputs import SCRAPE
 from meshkit_chaos.journal.record import FaultWindow
 from meshkit_chaos.journal.samples import Round
 from meshkit_chaos.promql import Evaluator, Export, Storage
+
+_FEW: Final = 3
 
 
 def overlaps(window: FaultWindow, start: int, end: int) -> bool:
@@ -31,8 +37,22 @@ def silence(a_round: Round, held: frozenset[str]) -> str:
     """
     if a_round.doubt or not a_round.failed:
         return a_round.doubt
+    if a_round.source != SCRAPE:  # a probe that the member fails is a sample, so these are the instrument's trouble
+        return by_cause(a_round.failed, "no result for {members}: {cause}")
     failed = {member: cause for member, cause in a_round.failed.items() if member not in held}
     return "; ".join(f"no answer of {member}: {cause}" for member, cause in sorted(failed.items()))
+
+
+def by_cause(causes: Mapping[str, str], form: str) -> str:
+    """Each cause once, with the first few members that have it."""
+    members: dict[str, list[str]] = {}
+    for member, cause in sorted(causes.items()):
+        members.setdefault(cause, []).append(member)
+    return "; ".join(form.format(members=_first_few(names), cause=cause) for cause, names in list(members.items())[:_FEW])
+
+
+def _first_few(names: list[str]) -> str:
+    return ", ".join(names[:_FEW]) + (f" and {len(names) - _FEW} more" if len(names) > _FEW else "")
 
 
 def restarted_during(windows: tuple[FaultWindow, ...], start: int, end: int) -> frozenset[str]:

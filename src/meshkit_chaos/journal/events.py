@@ -143,10 +143,11 @@ class FaultIntended(Event, frozen=True, kw_only=True, tag="fault.intended"):
 
 
 class FaultInjected(Event, frozen=True, kw_only=True, tag="fault.injected"):
-    """All lever calls were acknowledged. ``running``: when the members that it started anew were seen to run, ready or not."""
+    """All lever calls were acknowledged. Restarted members began to run from ``starting`` to ``running``, ready or not."""
 
     node: str
     running: int | None = None
+    starting: int | None = None
 
 
 class AdjustIntended(Event, frozen=True, kw_only=True, tag="adjust.intended"):
@@ -187,10 +188,11 @@ class RevertIntended(Event, frozen=True, kw_only=True, tag="revert.intended"):
 
 
 class RevertDone(Event, frozen=True, kw_only=True, tag="revert.done"):
-    """``running``: when the members that it started were seen to run, before they were ready; null where nobody saw it."""
+    """The members that it started began to run from ``starting`` to ``running``, ready or not; null where that was not seen."""
 
     node: str
     running: int | None = None
+    starting: int | None = None
 
 
 class RevertFailed(Event, frozen=True, kw_only=True, tag="revert.failed"):
@@ -336,6 +338,12 @@ class ProblemNoted(Event, frozen=True, kw_only=True, tag="problem.noted"):
     message: str
 
 
+class RunnerStalled(Event, frozen=True, kw_only=True, tag="runner.stalled"):
+    """The runner did not run from ``since`` until now, so it neither sampled nor acted."""
+
+    since: int
+
+
 class RunFinished(Event, frozen=True, kw_only=True, tag="run.finished"):
     """The last line. A journal without it is of a crashed run."""
 
@@ -389,6 +397,7 @@ AnyEvent = (
     | LogCollected
     | SecretLeaked
     | ProblemNoted
+    | RunnerStalled
     | RunFinished
 )
 

@@ -9,7 +9,7 @@ from typing import TypeVar, cast
 from msgspec import Struct
 from msgspec.structs import replace
 
-from meshkit_chaos.faults import CATALOGUE, LeverCall
+from meshkit_chaos.faults import CATALOGUE, LeverCall, Start
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.samples import Samples
 from meshkit_chaos.slo import PhaseName
@@ -106,6 +106,7 @@ class FaultWindow(Struct, frozen=True, kw_only=True):
     ``intended`` and ``injected`` are when its levers were about to be pulled and when they were acknowledged,
     ``revert_intended`` and ``reverted`` the same of the revert. A lever that starts a member returns once that is ready;
     ``acted`` and ``undone`` are when it ran: ``[a0, a1]`` of the estimator end there.
+    ``restarts``: the injection itself starts its members again. They did not start before ``starting``.
     ``seqs`` are the journal entries that say so.
     """
 
@@ -120,6 +121,8 @@ class FaultWindow(Struct, frozen=True, kw_only=True):
     revert_intended: int | None = None
     reverted: int | None = None
     undone: int | None = None
+    restarts: bool = False
+    starting: int | None = None
     failed: str = ""
     revert_failed: str = ""
     seqs: tuple[int, ...] = ()
@@ -171,6 +174,7 @@ def _opened(intent: ev.FaultIntended, t: int) -> FaultWindow:
         undo=intent.undo,
         deadline=intent.deadline,
         intended=t,
+        restarts=any(isinstance(call, Start) for call in intent.calls),
     )
 
 
@@ -181,13 +185,13 @@ def _moved(window: FaultWindow, event: _WindowEvent, t: int) -> FaultWindow:
     """Apply one later event; of several reverts the first intent and the last success count."""
     match event:
         case ev.FaultInjected():
-            return replace(window, injected=t, acted=_by(event.running, t))
+            return replace(window, injected=t, acted=_by(event.running, t), starting=event.starting)
         case ev.FaultFailed():
             return replace(window, failed=event.reason)
         case ev.RevertIntended():
             return window if window.revert_intended is not None else replace(window, revert_intended=t)
         case ev.RevertDone():
-            return replace(window, reverted=t, undone=_by(event.running, t))
+            return replace(window, reverted=t, undone=_by(event.running, t), starting=window.starting or event.starting)
         case ev.RevertFailed():
             return replace(window, revert_failed=event.reason)
 

@@ -22,7 +22,9 @@ class Round(Struct, frozen=True, kw_only=True):
     instant of its last sample, the latest that this can have been taken. ``doubt``: why such a round tells nothing at all.
 
     ``failed`` maps members whose scrape gave nothing usable to the cause. A probe that *failed* is not there: it is a sample of
-    value 0. Only a probe that itself broke (our fault, not the member's) is.
+    value 0, and ``received`` says what it got. Only a probe whose result is unknown, because of trouble in the instrument, is.
+
+    ``stalled``: for how long the runner was stalled during the round, in ns.
     """
 
     source: str
@@ -31,6 +33,8 @@ class Round(Struct, frozen=True, kw_only=True):
     end: int
     failed: dict[str, str] = {}
     doubt: str = ""
+    received: dict[str, str] = {}
+    stalled: int = 0
 
 
 @dataclass(frozen=True, slots=True)

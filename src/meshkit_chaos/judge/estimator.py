@@ -13,8 +13,8 @@ outage is contained or not seen. Terms follow RFC 6412 and 6413 (convergence eve
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
-from itertools import pairwise
+from dataclasses import dataclass, replace
+from itertools import groupby, pairwise
 from typing import Final, Literal
 
 from msgspec import Struct
@@ -50,7 +50,8 @@ class Question:
     ``since``: from when a disturbance belongs to the fault (its intent). ``origin``: the act that is subtracted, from intent
     to last acknowledgement. ``watched``: how long after the origin must have been observed. ``every``: nominal time between
     rounds. ``until``: instants that end later do not count. ``ended``: until when there must have been rounds; where they are
-    missing, the indicator is unknown.
+    missing, the indicator is unknown. ``cut_short``: a later act of ours ends the window, so an indicator that is good at
+    its end need not stay good for ``settle``. ``onset_within``: how late a disturbance may begin.
     """
 
     kind: IndicatorKind
@@ -64,17 +65,23 @@ class Question:
     ended: int
     required: bool = True
     flaps_allowed: bool = False
+    cut_short: bool = False
+    onset_within: int = 0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MeasuredInterval:
-    """``censored`` says why there is no upper end: bad instants, unknown ones, or an observation that was too short."""
+    """``censored`` says why there is no upper end: bad instants, unknown ones, or an observation that was too short.
+
+    ``late_onset``: with flaps allowed, the first disturbance came after the indicator had been good for the settle time.
+    """
 
     measurement: Measurement
     censored: Censored = ""
     seen: bool = True
     instants: int = 0
     unknown: int = 0
+    late_onset: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -96,13 +103,14 @@ def estimate(instants: Sequence[Instant], question: Question) -> MeasuredInterva
         return NotSeen(
             instants=len(window), unknown=unknown, resolution=_longest_span(window), window=_bounds(window, question.since)
         )
-    bracket = _first_sustained(window, question) if question.flaps_allowed and seen else _after_last_doubt(window, question)
+    bracket = _first_sustained(window, question) if question.flaps_allowed else _after_last_doubt(window, question)
     return MeasuredInterval(
         measurement=_measurement(window, question, bracket),
         censored=bracket.censored,
         seen=seen,
         instants=len(window),
         unknown=unknown,
+        late_onset=bracket.late_onset,
     )
 
 
@@ -115,7 +123,7 @@ def windowed(instants: Sequence[Instant], question: Question) -> tuple[Instant, 
     first, last = inside[0], inside[-1]
     if first.start > question.since + _SLACK_ROUNDS * question.every:
         inside.insert(0, Instant(tick=question.since, start=question.since, end=first.start, state="unknown"))
-    if question.ended - last.tick > _GAP_ROUNDS * question.every:
+    if question.ended - (last.end if question.cut_short else last.tick) > _GAP_ROUNDS * question.every:
         inside.append(Instant(tick=question.ended, start=min(last.end, question.ended), end=question.ended, state="unknown"))
     return tuple(inside)
 
@@ -126,9 +134,14 @@ def _with_gaps(instants: Sequence[Instant], question: Question) -> Iterator[Inst
         return
     for earlier, later in pairwise(instants):
         yield earlier
-        if later.tick - earlier.tick > _GAP_ROUNDS * question.every:
+        if is_gap(earlier, later, question.every):
             yield Instant(tick=earlier.tick, start=earlier.end, end=max(earlier.end, later.start), state="unknown")
     yield from instants[-1:]
+
+
+def is_gap(earlier: Instant, later: Instant, every: int) -> bool:
+    """Whether an outage of two rounds could hide between two samples."""
+    return later.tick - earlier.tick > _GAP_ROUNDS * every or later.start - earlier.end > _SLACK_ROUNDS * every
 
 
 def missing_rounds(instants: Sequence[Instant], *, every: int, start: int, end: int) -> int:
@@ -144,56 +157,91 @@ class _Bracket:
     lo: int | None
     hi: int | None
     censored: Censored = ""
+    late_onset: bool = False
 
 
 def _after_last_doubt(window: Sequence[Instant], question: Question) -> _Bracket:
     """The last bad instant counts: detection may be late, and early health proves nothing."""
-    last_bad = max((i for i, instant in enumerate(window) if instant.state == "bad"), default=None)
     last_doubt = max((i for i, instant in enumerate(window) if instant.state != "good"), default=None)
-    lo = None if last_bad is None else window[last_bad].start
+    lo = _last_bad(window)
     first_good = 0 if last_doubt is None else last_doubt + 1
-    hi = _sustained(window, first_good, len(window) - 1, question)
+    hi = _sustained(window, first_good, question)
     if hi is None:
         return _Bracket(lo=lo, hi=None, censored=_why(window, last_doubt))
-    if window[-1].end + _SLACK_ROUNDS * question.every < question.origin[1] + question.watched:
+    if not question.cut_short and window[-1].end + _SLACK_ROUNDS * question.every < question.origin[1] + question.watched:
         return _Bracket(lo=lo, hi=None, censored="short")
     return _Bracket(lo=lo, hi=hi)
 
 
+def _last_bad(instants: Sequence[Instant]) -> int | None:
+    """The latest time at which the indicator is known to have been bad. A later sample may be about an earlier time."""
+    return max((instant.start for instant in instants if instant.state == "bad"), default=None)
+
+
 def _first_sustained(window: Sequence[Instant], question: Question) -> _Bracket:
-    """The first good stretch after a seen onset counts; what comes later is a flap, accepted and counted."""
-    bads = [instant for instant in window if instant.state == "bad"]
-    lo = next(
-        (earlier.start for earlier, later in pairwise(bads) if later.end - earlier.start >= question.settle), bads[-1].start
-    )
-    onset = window.index(bads[0])
-    for first, last in _good_stretches(window, onset):
-        hi = _sustained(window, first, last, question)
-        if hi is not None:
-            return _Bracket(lo=lo, hi=hi)
-    last_doubt = max(i for i, instant in enumerate(window) if instant.state != "good")
+    """The first stretch that is good for the settle time after the origin counts. What comes later is a flap.
+
+    That may be the stretch before the disturbance: otherwise a system would fail for lacking an early outage. Such a stretch
+    is no recovery, though, so it passes only where the disturbance is optional.
+    """
+    onset = next((place for place, instant in enumerate(window) if instant.state == "bad"), None)
+    if onset is None:
+        return _first_sustained_from(window, 0, question)
+    after_onset = _first_sustained_from(window, onset, question)
+    if after_onset.hi is not None and after_onset.hi - question.origin[0] <= question.limit:
+        return after_onset
+    first = _first_sustained_from(window, 0, question)
+    if first.lo is not None:
+        return after_onset
+    return replace(after_onset, lo=None, late_onset=True) if question.required else first
+
+
+def _first_sustained_from(window: Sequence[Instant], start: int, question: Question) -> _Bracket:
+    """``lo`` is where the first stretch begins that may be long enough, and ``hi`` where the first one that certainly is."""
+    begun, acknowledged = question.origin
+    lo = _last_bad(window)
+    for first, last in _stretches(window, start, {"good", "unknown"}):
+        began = _last_bad(window[:first])
+        if last == len(window) - 1 or window[last + 1].end >= _must_last_until(began, begun, question):
+            lo = began
+            break
+    for first, last in _stretches(window, start, {"good"}):
+        by = _good_by(window, first, question)
+        lasted = window[last].start if question.kind == "state" else window[last].tick
+        reaches_end = question.cut_short and last == len(window) - 1
+        if reaches_end or lasted >= _must_last_until(by if first else None, acknowledged, question):
+            return _Bracket(lo=lo, hi=by)
+    last_doubt = max((place for place, instant in enumerate(window) if instant.state != "good"), default=None)
     return _Bracket(lo=lo, hi=None, censored=_why(window, last_doubt))
 
 
-def _good_stretches(window: Sequence[Instant], after: int) -> Iterator[tuple[int, int]]:
-    first = None
-    for i in range(after + 1, len(window) + 1):
-        good = i < len(window) and window[i].state == "good"
-        if good and first is None:
-            first = i
-        elif not good and first is not None:
-            yield first, i - 1
-            first = None
+def _must_last_until(began: int | None, origin: int, question: Question) -> int:
+    """Two rounds are the least: a fault's effect can take a moment to show."""
+    settled = max(origin, began or origin) + question.settle
+    return max(settled, origin + question.onset_within, origin + _SLACK_ROUNDS * question.every)
 
 
-def _sustained(window: Sequence[Instant], first: int, last: int, question: Question) -> int | None:
-    """By when the indicator was good, if the stretch of good instants ``first`` to ``last`` lasts long enough."""
-    if first > last or not window:
-        return None
-    by = window[first].end
+def _stretches(window: Sequence[Instant], start: int, states: set[Goodness]) -> Iterator[tuple[int, int]]:
+    """The first and last place of each run of instants in these states."""
+    for wanted, run in groupby(range(start, len(window)), key=lambda place: window[place].state in states):
+        if wanted:
+            places = list(run)
+            yield places[0], places[-1]
+
+
+def _good_by(window: Sequence[Instant], first: int, question: Question) -> int:
+    """By when the indicator was good, given the first instant of a good stretch."""
     if question.kind == "event":  # the last bad event lies in the last doubtful span
-        by = window[first - 1].end if first else window[first].start
-    return by if window[last].end - by >= question.settle else None
+        return window[first - 1].end if first else window[first].start
+    return window[first].end
+
+
+def _sustained(window: Sequence[Instant], first: int, question: Question) -> int | None:
+    """By when the indicator was good, if the good instants from ``first`` to the end last long enough."""
+    if first >= len(window):
+        return None
+    by = _good_by(window, first, question)
+    return by if question.cut_short or window[-1].end - by >= question.settle else None
 
 
 def _why(window: Sequence[Instant], last_doubt: int | None) -> Censored:

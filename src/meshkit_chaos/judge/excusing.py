@@ -18,6 +18,7 @@ from meshkit_chaos.journal.outages import outages
 from meshkit_chaos.journal.record import Clouded, Record
 from meshkit_chaos.judge.machine import Shortage, shortages, too_many
 from meshkit_chaos.judge.phrases import listed, say
+from meshkit_chaos.judge.slow_runner import lateness
 from meshkit_chaos.judge.verdict import Finding, VerdictName
 from meshkit_chaos.scenario.model import Scenario
 
@@ -50,11 +51,17 @@ def unless_held_up(record: Record, scenario: Scenario, judged: Finding, again: C
 
 
 def machine_had_enough(record: Record, findings: Iterable[Finding]) -> Iterator[Finding]:
-    """The assumption by its name; nothing where the record does not tell of its machine."""
-    rounds = record.samples.rounds_of(MACHINE)
+    """The assumption by its name; nothing where the record says nothing about its machine."""
+    rounds, spells = record.samples.rounds_of(MACHINE), shortages(record)
+    if not spells and (late := lateness(record)):
+        held_up = listed(one.id for one in findings if _hangs_on_it(one))
+        if held_up:
+            yield _found("inconclusive", f"{late}, which may be why there is no verdict ({held_up})", hint=_HINT)
+        else:
+            yield _found("pass", f"{late}; no verdict depends on that")
+        return
     if not rounds:
         return
-    spells = shortages(record)
     if not spells and (crowded := too_many(record)):
         yield _found("pass", f"{crowded}, which excuses nothing", hint=_HINT)
         return

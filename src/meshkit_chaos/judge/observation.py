@@ -6,8 +6,8 @@ injection never came, was never acknowledged or never reverted). What is missing
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
 
 from meshkit_chaos.indicators import IndicatorPoint
 from meshkit_chaos.journal import events as ev
@@ -15,24 +15,26 @@ from meshkit_chaos.journal.record import FaultWindow, Record, phase_spans
 from meshkit_chaos.judge.estimator import Question
 from meshkit_chaos.judge.indicators import every_of, series_of
 from meshkit_chaos.judge.struck import struck
+from meshkit_chaos.judge.windows import LaterActs
 from meshkit_chaos.plan import counted_from, step_of
 from meshkit_chaos.slo import Indicator, Objective
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Act:
-    """What is counted from: the injection or revert of a node, from intent to when its levers had acted.
+    """What a time is counted from: an injection, an undo or the start of a process. It came from ``begun`` to ``acknowledged``.
 
-    Until a member that it starts is ready, that is the member's own time.
-
-    ``since``: the intent of the injection, from when a disturbance belongs to it.
+    The time until a started member is ready is the member's own. ``since`` is the intent of the injection ``node``, from when
+    a disturbance belongs to it. ``deadline`` ends the window of a repetition that is not the last one of a ``recover``.
     """
 
     name: str
+    node: str
     since: int
     begun: int
     acknowledged: int
     seqs: tuple[int, ...]
+    deadline: int | None = None
 
 
 def observed(record: Record, indicator: Indicator) -> tuple[IndicatorPoint, ...]:
@@ -55,17 +57,29 @@ def watched_until(record: Record) -> int:
 
 
 def acts_of(record: Record, objective: Objective, objectives: Sequence[Objective] = ()) -> tuple[Act | str, ...]:
-    """All that an objective counts from, in order: of ``converge`` every injection that is left to it among ``objectives``."""
+    """All acts that an objective counts from, its main one first. ``objectives`` are all of the scenario."""
     windows = {window.node: window for window in sorted(struck(record), key=lambda window: window.intended)}
     first = act_of(record, objective)
-    if objective.form != "converge" or isinstance(first, str):
+    if isinstance(first, str):
         return (first,)
+    if objective.form == "recover":
+        return (first, *_earlier_repetitions(first, tuple(windows.values())))
     counted = counted_from(objective, objectives or (objective,), tuple(windows))
-    return (first, *(_injection(windows[node]) for node in counted if node != first.name))
+    return (first, *(_injection(windows[node]) for node in counted if node != first.node))
+
+
+def _earlier_repetitions(last: Act, windows: Sequence[FaultWindow]) -> Iterator[Act]:
+    """Each repetition of the step is judged until the next injection, so that one slow member of a rolling restart shows."""
+    for window in windows:
+        if step_of(window.node) != step_of(last.node) or window.node == last.node or isinstance(act := _revert([window]), str):
+            continue
+        following = [one.intended for one in windows if (window.revert_intended or 0) <= one.intended <= last.begun]
+        if following:
+            yield replace(act, deadline=min(following))
 
 
 def act_of(record: Record, objective: Objective) -> Act | str:
-    """The first act that an objective counts from, or why there is none."""
+    """The main act that an objective counts from, or why there is none."""
     windows = struck(record)
     if objective.after is not None:
         chosen = [window for window in windows if step_of(window.node) == objective.after]
@@ -84,6 +98,7 @@ def _injection(window: FaultWindow) -> Act | str:
         return f"the injection of {window.node} was never acknowledged" + (f": {window.failed}" if window.failed else "")
     return Act(
         name=window.node,
+        node=window.node,
         since=window.intended,
         begun=window.intended,
         acknowledged=max(window.intended, window.acted),
@@ -92,7 +107,10 @@ def _injection(window: FaultWindow) -> Act | str:
 
 
 def _revert(windows: Sequence[FaultWindow]) -> Act | str:
-    """The last revert; one that is missing or failed is not passed over for an earlier one."""
+    """The last revert; one that is missing or failed is not passed over for an earlier one.
+
+    A restart has nothing left to undo, so its clock starts with the new process.
+    """
     pending = [window for window in windows if window.undone is None or window.revert_intended is None]
     if pending:
         failed = f": {pending[0].revert_failed}" if pending[0].revert_failed else ""
@@ -100,12 +118,12 @@ def _revert(windows: Sequence[FaultWindow]) -> Act | str:
     last = max(windows, key=lambda window: window.reverted or 0)
     assert last.revert_intended is not None
     assert last.undone is not None
+    name, begun, acknowledged = f"{last.node} was reverted", last.revert_intended, last.undone
+    if last.restarts and last.acted is not None:
+        name, begun, acknowledged = f"{last.node} started the new process", last.intended, last.acted
+    begun = max(begun, last.starting or 0)
     return Act(
-        name=f"{last.node} was reverted",
-        since=last.intended,
-        begun=last.revert_intended,
-        acknowledged=max(last.revert_intended, last.undone),
-        seqs=last.seqs,
+        name=name, node=last.node, since=last.intended, begun=begun, acknowledged=max(begun, acknowledged), seqs=last.seqs
     )
 
 
@@ -123,6 +141,7 @@ def question_of(record: Record, objective: Objective, indicator: Indicator, act:
         ended=min(observation_end(record), watched_until(record)),
         required=objective.disturbance == "required" and not _is_control(record),
         flaps_allowed=objective.flaps == "allowed",
+        onset_within=objective.onset_within.ns if objective.onset_within else 0,
     )
 
 
@@ -131,12 +150,17 @@ def _is_control(record: Record) -> bool:
     return record.started is not None and record.started.control
 
 
-def next_act(record: Record, act: Act, not_before: int) -> int | None:
-    """When another injection or revert of ours began, at ``not_before`` or later."""
-    begun = [
-        instant
-        for window in struck(record)
-        for instant in (window.intended, window.revert_intended)
-        if instant is not None and instant >= not_before and instant != act.begun
+def later_acts(record: Record, act: Act, objective: Objective, objectives: Sequence[Objective]) -> LaterActs:
+    """Our acts that can end the window of ``act``."""
+    judges = [
+        one for one in objectives if one.indicator == objective.indicator and one.form != "stay" and not one.informational
     ]
-    return min(begun, default=None)
+    acts = (found for one in (objective, *judges) for found in acts_of(record, one, objectives))
+    judged = {one.node for one in acts if not isinstance(one, str)}
+    later = [window for window in struck(record) if window.intended >= act.begun and window.node != act.node]
+    return LaterActs(
+        judged=tuple(window.intended for window in later if window.node in judged),
+        injections=tuple(window.intended for window in later if window.node not in judged),
+        undos=tuple(undo for window in struck(record) if (undo := window.revert_intended) is not None and undo > act.begun),
+        deadline=act.deadline,
+    )

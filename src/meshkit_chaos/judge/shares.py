@@ -53,6 +53,8 @@ class _Stretch:
     end: int
     least: tuple[int, int]
     most: tuple[int, int]
+    unknown: bool
+    unfinished: bool
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -68,7 +70,12 @@ class Tolerance:
         return self.given == 0 or stretch.least[1] - stretch.least[0] > self.given
 
     def perhaps_over(self, stretch: _Stretch) -> bool:
-        return self._seen_over(stretch) if self.given is None else stretch.most[1] - stretch.most[0] > self.given
+        if stretch.unfinished:  # it may never end
+            return True
+        longest = stretch.most[1] - stretch.most[0]
+        if self.given is None:  # one unknown round can stand for a long time, if its requests left late
+            return self._seen_over(stretch) or (stretch.unknown and longest > (_TOLERATED_ROUNDS + _GAP_ROUNDS) * self.every)
+        return longest > self.given
 
     def _seen_over(self, stretch: _Stretch) -> bool:
         return stretch.end - stretch.start > _TOLERATED_ROUNDS * self.every
@@ -215,6 +222,8 @@ def _stretch(cells: Sequence[LookSpan], before: LookSpan | None, behind: LookSpa
         start=first.start,
         end=last.end,
         least=least,
+        unknown=any(cell.state == "unknown" for cell in cells),
+        unfinished=behind is None and any(cell.state == "bad" for cell in cells),
         most=(
             before.look[0] if before is not None and before.look else first.start,
             behind.look[1] if behind is not None and behind.look else last.end,
@@ -272,6 +281,8 @@ def _told(
     reasons = unknown_reasons(tuple(points), (spans[0].start, spans[-1].end))
     hints = [told] if verdict == "fail" and (told := bad_values(points, indicator)) else []
     hints += [f"unknown because {reasons}"] if reasons and verdict != "pass" else []
+    if verdict == "inconclusive" and (seen := observed(record, indicator)) and seen[-1].state == "bad":
+        hints.append(f"{name} was still bad when the run ended, so the length of that outage is unknown")
     if forgiven[1] and objective.tolerate is None:
         hints.append("two rounds are tolerated where nothing is said; `tolerate: 0s` tolerates none")
     if verdict == "inconclusive" and (near := near_names(record, indicator.query)):

@@ -17,10 +17,12 @@ from meshkit_chaos.indicators import IndicatorPoint
 from meshkit_chaos.journal.record import Record
 from meshkit_chaos.judge.estimator import Instant, MeasuredInterval, NotSeen, Question, deciding_interval, estimate
 from meshkit_chaos.judge.indicators import bad_values, instants_of, near_names
-from meshkit_chaos.judge.observation import Act, acts_of, next_act, observed, question_of
+from meshkit_chaos.judge.observation import Act, acts_of, later_acts, observed, question_of
 from meshkit_chaos.judge.phrases import at_least, at_most, counted, listed, say, say_between
+from meshkit_chaos.judge.slow_runner import undo_delay
 from meshkit_chaos.judge.struck import struck
 from meshkit_chaos.judge.verdict import Finding, Measurement, VerdictName, worst
+from meshkit_chaos.judge.windows import measure
 from meshkit_chaos.slo import Indicator, Objective
 
 
@@ -29,12 +31,12 @@ def judge_time(record: Record, objective: Objective, indicator: Indicator, objec
     if objective.within is None:
         return finding(objective, "inconclusive", f"objective {objective.id} has no limit", hint="give it a `within`")
     acts = acts_of(record, objective, objectives)
-    found = [_judge_from(record, objective, indicator, act=act, acts=acts) for act in acts]
+    found = [_judge_from(record, objective, indicator, act=act, objectives=objectives) for act in acts]
     if len(found) == 1 or all(one.measured is None for one in found):
         return found[0]
     optional = structs.replace(objective, disturbance="optional")  # another act was seen: the indicator is not blind
     found = [
-        one if one.measured is not None else _judge_from(record, optional, indicator, act=act, acts=acts)
+        one if one.measured is not None else _judge_from(record, optional, indicator, act=act, objectives=objectives)
         for one, act in zip(found, acts, strict=True)
     ]
     verdict = worst(one.verdict for one in found)
@@ -53,20 +55,21 @@ def _length(found: Finding) -> float:
 
 
 def _judge_from(
-    record: Record, objective: Objective, indicator: Indicator, *, act: Act | str, acts: Sequence[Act | str]
+    record: Record, objective: Objective, indicator: Indicator, *, act: Act | str, objectives: Sequence[Objective]
 ) -> Finding:
-    """Judge from one act on, until the next one that is judged by itself and leaves this one its time."""
+    """Judge the window that belongs to one act."""
     if isinstance(act, str):
         return finding(objective, "inconclusive", f"{objective.indicator} cannot be timed: {act}")
     points = observed(record, indicator)
-    question = question_of(record, objective, indicator, act)
-    watched = question.origin[1] + question.watched
-    later = min((one.begun for one in acts if not isinstance(one, str) and one.begun >= watched), default=question.until)
-    question = replace(question, until=min(question.until, later), ended=min(question.ended, later))
-    instants = instants_of(points, indicator.band)
-    answer, relapsed = answered(record, act, instants, question)
+    later = later_acts(record, act, objective, objectives)
+    found = measure(instants_of(points, indicator.band), question_of(record, objective, indicator, act), later)
+    answer, question, instants = found.answer, found.question, found.instants
     if isinstance(answer, NotSeen):
         return _not_seen(record, objective, indicator, act=act, answer=answer, points=points)
+    if objective.form == "converge" and answer.measurement.lo:
+        delay = undo_delay(record, act.acknowledged, act.acknowledged + answer.measurement.lo)
+        answer = replace(answer, measurement=structs.replace(answer.measurement, lo=answer.measurement.lo - delay))
+    relapsed = question.cut_short and any(point.state == "bad" and point.end > question.ended for point in points)
     told = _measured(objective, act, answer, question=question, points=points, relapsed=relapsed)
     if told.verdict == "fail":
         since, until = answer.measurement.window
@@ -78,25 +81,6 @@ def _judge_from(
         return told
     first = estimate(instants, replace(question, flaps_allowed=True))
     return structs.replace(told, sentence=told.sentence + _first_recovery(first, answer.measurement))
-
-
-def answered(
-    record: Record, act: Act, instants: tuple[Instant, ...], question: Question
-) -> tuple[MeasuredInterval | NotSeen, bool]:
-    """Ask over the whole window; and again up to our next act, where a relapse began with that act and healed.
-
-    The last bad instant counts as long as it can be this act's doing. Once the time that the objective demands was watched,
-    what another injection or revert breaks is that one's own to answer for, if the indicator was good again in the end: a mesh
-    that stays broken is never excused. Also says whether a relapse was left to another act.
-    """
-    whole = estimate(instants, question)
-    following = next_act(record, act, question.origin[1] + question.watched)
-    if isinstance(whole, NotSeen) or whole.measurement.hi is None or following is None:
-        return whole, False
-    until = estimate(instants, replace(question, until=min(question.until, following), ended=min(question.ended, following)))
-    if isinstance(until, NotSeen) or until.measurement.hi is None or until.measurement.hi >= whole.measurement.hi:
-        return whole, False
-    return until, True
 
 
 def finding(
@@ -156,7 +140,7 @@ def _measured(
     sentence = _sentence(objective, act, answer, verdict)
     notes = [_flaps_told(measurement, objective)] if measurement.flaps else []
     if relapsed:
-        notes.append("a later relapse began with an undo, or with an injection that another objective counts from")
+        notes.append("a later outage belongs to a later injection or undo")
     hints = ["; ".join(notes)] if verdict != "inconclusive" else [_undecided(answer, question, points), *notes]
     return finding(objective, verdict, sentence, hint="; ".join(filter(None, hints)), evidence=act.seqs, measured=measurement)
 
@@ -234,6 +218,11 @@ def _flaps_told(measurement: Measurement, objective: Objective) -> str:
 def _undecided(answer: MeasuredInterval, question: Question, points: tuple[IndicatorPoint, ...]) -> str:
     """What would have decided it."""
     measurement = answer.measurement
+    if answer.late_onset:
+        return (
+            "the first disturbance came after the indicator had been good for the settle time, and `flaps: allowed` does not "
+            "count such an outage; if the fault can take that long to show, set `onset_within`"
+        )
     if measurement.hi is None and answer.censored == "short":
         watched = question.origin[1] + question.watched - measurement.window[1]
         return f"observation ended {say(max(0, watched))} too early to judge"

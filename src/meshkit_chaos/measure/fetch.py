@@ -7,7 +7,6 @@ bomb) is a cause; memory is bounded by the size limit, for the body is read and 
 
 from __future__ import annotations
 
-import asyncio
 import zlib
 from functools import lru_cache
 from pathlib import Path
@@ -17,6 +16,7 @@ import httpx2
 from msgspec import Struct
 
 from meshkit_chaos.network.clients import member_client
+from meshkit_chaos.network.stopwatch import MemberTimeout
 from meshkit_chaos.scenario.metric_sources import TlsFiles
 from meshkit_chaos.slo import Duration
 
@@ -39,9 +39,10 @@ class Page(Struct, frozen=True):
 
 
 class NoPage(Struct, frozen=True):
-    """``cause`` is a phrase that follows the member's name and a colon."""
+    """``cause`` is a phrase that follows the member's name and a colon. ``instrument``: the cause is not the member."""
 
     cause: str
+    instrument: bool = False
 
 
 def scrape_client(members: int, tls: TlsFiles | None = None, folder: Path = Path()) -> httpx2.AsyncClient:
@@ -57,11 +58,21 @@ async def fetch(
 
     Only cancellation gets out of here.
     """
+    timeout = MemberTimeout(within)
+    page = await _fetch(client, url, timeout, largest, _ANY_NAMES if any_names else _HEADERS)
+    if isinstance(page, NoPage) and (doubt := timeout.stopwatch.doubt(succeeded=False)):
+        return NoPage(doubt, instrument=True)
+    return page
+
+
+async def _fetch(
+    client: httpx2.AsyncClient, url: str, within: MemberTimeout, largest: int, headers: dict[str, str]
+) -> Page | NoPage:
     try:
-        async with asyncio.timeout(within.seconds):
-            return await _read(client, url, largest, _ANY_NAMES if any_names else _HEADERS)
+        async with within:
+            return await _read(client, url, largest, headers)
     except TimeoutError:
-        return NoPage(f"no whole answer within {max(1, round(within.ns / 10**6))}ms")  # what was left of the round, for people
+        return NoPage(f"no whole answer within {max(1, round(within.timeout.ns / 10**6))}ms")
     except httpx2.ConnectError as refused:
         return NoPage(f"cannot connect: {_said(refused)}")
     except Exception as broken:  # noqa: BLE001  # a target must not end the run; the client lets groups and OverflowError out

@@ -1,14 +1,11 @@
-"""Probes every member on a fixed schedule, whatever the answers before did.
+"""Probe every member on a fixed schedule, however long earlier checks take.
 
-Takes a probe, the members and the function that checks one member; gives each round with samples of each member:
-``probe_success`` (1 or 0), ``probe_duration_seconds``, and ``probe_value`` where the check found a number. The duration counts
-from the tick at which the check was due, so a member that stalls makes every check that was due meanwhile slow (no coordinated
-omission). A check that raises is our own fault, and says nothing about the member: the round lists it as failed and has no
-value for it. So is a failure that took well over the time-out: then this process was held up, and nobody knows whether the
-member was.
+Each round has these samples for each member: ``probe_success`` (1 or 0), ``probe_duration_seconds``, and ``probe_value`` where
+the check found a number. A member that stalls makes every check that was due meanwhile slow (no coordinated omission).
 
-While what it measures is bad it asks up to ten times as often, so that one knows better when that ended; never before an
-answer can be there, and with half of all checks that may be outstanding.
+Trouble in the instrument says nothing about a member. The round then lists the member under ``failed``, without samples.
+
+While its indicator is bad, a probe runs up to ten times as often, which shows more exactly when the outage ended.
 """
 
 from __future__ import annotations
@@ -22,10 +19,12 @@ from typing import Final
 from msgspec import Struct
 
 from meshkit_chaos.clock import Clock
+from meshkit_chaos.indicators.probe_rounds import PROBE_DURATION, PROBE_LEAST_DURATION
 from meshkit_chaos.journal.recorder import Sample
 from meshkit_chaos.journal.samples import Round
 from meshkit_chaos.measure.scrape import OnRound
 from meshkit_chaos.measure.ticks import Ticker
+from meshkit_chaos.network.stopwatch import Stopwatch
 from meshkit_chaos.promql.series import Labels, labels_of
 from meshkit_chaos.slo import Check, CheckResult, Duration, Probe
 from meshkit_chaos.slo.probe import PROBE_VALUE
@@ -40,17 +39,24 @@ _HASTE: Final = 10
 """So many times as often at most."""
 _CLOSEST_NS: Final = 50 * 10**6
 """Closer looks would be felt: a member that does not accept just now has a queue of connections, and clients wait in it too."""
-_LATE: Final = 1.25
-"""A failure after more than so many time-outs shows that the asker was late."""
+_HASTENED_CHECKS: Final = 8
+"""So many checks of one member at most are outstanding because the probe runs more often."""
+_MOST_OUTSTANDING: Final = 256
 
 
-class _Answer(Struct, frozen=True):
-    """``broke``: how the probe itself did; then ``ok`` means nothing."""
+class _Answer(Struct, frozen=True, kw_only=True):
+    """``doubt`` says why the result is unknown. The member took from ``least`` to ``most`` seconds.
 
-    ok: bool
-    duration_ns: int
-    broke: str = ""
-    value: float | None = None
+    The request left from ``left[0]`` to ``left[1]`` (monotonic ns). ``delay`` names what held it up.
+    """
+
+    result: CheckResult = CheckResult(False)
+    doubt: str = ""
+    least: float = 0
+    most: float = 0
+    stalled: float = 0
+    left: tuple[int, int] | None = None
+    delay: str = ""
 
 
 @dataclass(slots=True)
@@ -64,7 +70,10 @@ class _Pending:
 
 
 class Prober:
-    """Open-loop rounds of one probe; given out in the order of their ticks, each once all its answers are in."""
+    """Open-loop rounds of one probe; given out in the order of their ticks, each once all its answers are in.
+
+    With ``timed``, stalls are measured precisely, and each duration is recorded with its lower bound.
+    """
 
     def __init__(
         self,
@@ -74,7 +83,8 @@ class Prober:
         check: RunCheck,
         clock: Clock,
         on_round: OnRound,
-        max_outstanding: int = 16,
+        max_outstanding: int = _MOST_OUTSTANDING,
+        timed: bool = False,
     ) -> None:
         if probe.timeout <= Duration(0) or max_outstanding < 1:
             raise ValueError(
@@ -88,7 +98,8 @@ class Prober:
         self._ticker = Ticker(every=probe.every, grace=Duration(probe.every.ns // 2), clock=clock)
         self._running: dict[str, set[asyncio.Task[CheckResult]]] = {member: set() for member in self._members}
         self._pending: deque[_Pending] = deque()
-        self._hastened, self._took = False, 0
+        self._hastened, self._took, self._timed = False, 0, timed
+        self._last_left: dict[str, int] = {}
         self._series = {member: _series_of(probe.name, member) for member in self._members}
 
     @property
@@ -104,7 +115,7 @@ class Prober:
     def hasten(self, *, wanted: bool) -> None:
         """Ask more often from now on, or as the schedule says. A time-out is no answer: the next check need not wait for it."""
         self._hastened = wanted
-        between = max(self._probe.every.ns // _HASTE, _CLOSEST_NS, self._took, 2 * self._probe.timeout.ns // self._most)
+        between = max(self._probe.every.ns // _HASTE, _CLOSEST_NS, self._took, self._probe.timeout.ns // _HASTENED_CHECKS)
         self._ticker.hasten(between if wanted and between < self._probe.every.ns else None)
 
     def stop(self) -> None:
@@ -126,73 +137,90 @@ class Prober:
                 task.cancel()
 
     async def _answer(self, pending: _Pending, member: str) -> None:
-        pending.answers[member] = await self._ask(pending.tick, member)
+        pending.answers[member] = await self._ask(member)
         pending.end = max(pending.end, self._clock.monotonic_ns())
         while self._pending and len(self._pending[0].answers) == len(self._members):
             self._emit(self._pending.popleft())
 
-    async def _ask(self, tick: int, member: str) -> _Answer:
+    async def _ask(self, member: str) -> _Answer:
         running = self._running[member]
         if len(running) >= self._most:
-            return await self._stalled(tick, member)
-        task = asyncio.create_task(self._checked(member))
+            return _Answer(doubt=f"the probe was not sent: {len(running)} earlier checks are still running")
+        # The round does not wait for the task, so a check that ignores its cancellation holds nothing up.
+        began, over = self._clock.monotonic_ns(), asyncio.Event()
+        stopwatch = Stopwatch(self._probe.timeout, over.set, precise=self._timed)
+        with stopwatch.as_current():
+            task = asyncio.create_task(self._checked(member, stopwatch))
         running.add(task)
         task.add_done_callback(lambda ended: _forget(ended, running))
-        # Not asyncio.timeout: a check that shrugs off its cancellation must not hold up the round.
-        await asyncio.wait({task}, timeout=self._probe.timeout.seconds)
-        spent = self._clock.monotonic_ns() - tick
-        if not task.done():
+        task.add_done_callback(lambda _: over.set())
+        try:
+            await over.wait()
+        finally:
+            stopwatch.stop()
+        if stopwatch.expired or not task.done():
             task.cancel()
-            return self._failed(spent)
-        if task.cancelled():
-            return _Answer(ok=False, duration_ns=spent, broke="the probe itself broke: its check was cancelled")
-        if error := task.exception():
-            return _Answer(ok=False, duration_ns=spent, broke=f"the probe itself broke: {type(error).__name__}: {error}")
-        seen = task.result()
-        return _Answer(ok=True, duration_ns=spent, value=seen.value) if seen.ok else self._failed(spent, seen.value)
+            result = CheckResult(False, f"no answer within {self._probe.timeout}")
+        elif task.cancelled():
+            return _Answer(doubt="the probe itself broke: its check was cancelled")
+        elif error := task.exception():
+            return _Answer(doubt=f"the probe itself broke: {type(error).__name__}: {error}")
+        else:
+            result = task.result()
+        left = began + round(stopwatch.preparing * 1e9)
+        return _Answer(
+            result=result,
+            doubt=stopwatch.doubt(succeeded=result.ok),
+            least=stopwatch.counted,
+            most=stopwatch.elapsed,
+            stalled=stopwatch.stalled,
+            left=(left, left + round((stopwatch.stalled + stopwatch.relayed) * 1e9)),
+            delay=stopwatch.cause if stopwatch.preparing or stopwatch.elapsed > stopwatch.counted else "",
+        )
 
-    def _failed(self, spent: int, value: float | None = None) -> _Answer:
-        """The member's failure, unless this process was held up meanwhile."""
-        late = spent > self._probe.timeout.ns * _LATE
-        took = Duration(round(spent, -6))
-        reason = f"the probe itself was late: {took} passed, and its time-out is {self._probe.timeout}" if late else ""
-        return _Answer(ok=False, duration_ns=spent, broke=reason, value=value)
+    async def _checked(self, member: str, stopwatch: Stopwatch) -> CheckResult:
+        try:
+            return await self._check(member, self._probe.check, self._probe.timeout)
+        finally:
+            stopwatch.stop()
 
-    async def _checked(self, member: str) -> CheckResult:
-        return await self._check(member, self._probe.check, self._probe.timeout)
-
-    async def _stalled(self, tick: int, member: str) -> _Answer:
-        """No slot was free at the tick: failed, with the time until one was (at most the time-out)."""
-        left = tick + self._probe.timeout.ns - self._clock.monotonic_ns()
-        await asyncio.wait(set(self._running[member]), timeout=max(left, 0) / 10**9, return_when=asyncio.FIRST_COMPLETED)
-        return self._failed(self._clock.monotonic_ns() - tick)
+    def _doubt(self, member: str, answer: _Answer) -> str:
+        """A request that left late leaves a gap behind the one before, in which an outage could hide."""
+        if answer.left is None:
+            return answer.doubt
+        before, self._last_left[member] = self._last_left.get(member), answer.left[0]
+        gap = before is not None and answer.delay and answer.left[1] - before > 2 * self._probe.every.ns
+        return answer.doubt or (f"the probe was late: {answer.delay}" if gap else "")
 
     def _emit(self, pending: _Pending) -> None:
-        broken = {member: answer.broke for member, answer in pending.answers.items() if answer.broke}
-        samples = {member: self._samples(member, answer) for member, answer in pending.answers.items() if not answer.broke}
+        answers = {member: pending.answers[member] for member in self._members}
+        doubts = {member: doubt for member, answer in answers.items() if (doubt := self._doubt(member, answer))}
+        known = {member: answer for member, answer in answers.items() if member not in doubts}
         self._on_round(
             Round(
                 source=self._probe.name,
                 tick=pending.tick,
                 start=pending.start,
                 end=pending.end,
-                failed={member: broken[member] for member in self._members if member in broken},
+                failed=doubts,
+                received={member: answer.result.detail for member, answer in known.items() if not answer.result.ok},
+                stalled=round(max(answer.stalled for answer in answers.values()) * 1e9),
             ),
-            samples,
+            {member: self._samples(member, answer) for member, answer in known.items()},
         )
-        self._took = max((answer.duration_ns for answer in pending.answers.values() if answer.ok), default=self._took)
+        self._took = max((round(answer.most * 1e9) for answer in known.values() if answer.result.ok), default=self._took)
         self.hasten(wanted=self._hastened)
 
     def _samples(self, member: str, answer: _Answer) -> list[Sample]:
-        success, duration, value = self._series[member]
-        found = [] if answer.value is None else [(value, answer.value)]
-        return [(success, 1.0 if answer.ok else 0.0), (duration, answer.duration_ns / 10**9), *found]
+        success, duration, least, value = self._series[member]
+        samples = [(success, float(answer.result.ok)), (duration, round(answer.most, 9))]
+        samples += [(least, round(answer.least, 9))] if self._timed else []
+        return samples if answer.result.value is None else [*samples, (value, answer.result.value)]
 
 
-def _series_of(probe: str, member: str) -> tuple[Labels, Labels, Labels]:
-    """What one member's answers become: whether it succeeded, after how long, and the value that it told."""
-    labels = {"probe": probe, "member": member}
-    return labels_of("probe_success", labels), labels_of("probe_duration_seconds", labels), labels_of(PROBE_VALUE, labels)
+def _series_of(probe: str, member: str) -> tuple[Labels, ...]:
+    names = ("probe_success", PROBE_DURATION, PROBE_LEAST_DURATION, PROBE_VALUE)
+    return tuple(labels_of(name, {"probe": probe, "member": member}) for name in names)
 
 
 def _forget(task: asyncio.Task[CheckResult], running: set[asyncio.Task[CheckResult]]) -> None:

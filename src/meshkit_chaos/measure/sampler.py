@@ -17,6 +17,7 @@ import httpx2
 
 from meshkit_chaos.clock import Clock
 from meshkit_chaos.indicators.inputs import sources_of
+from meshkit_chaos.indicators.probe_rounds import PROBE_DURATION
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.recorder import MemberSamples, Recorder
 from meshkit_chaos.journal.rows import Timed
@@ -84,6 +85,7 @@ class Sampler:
                 check=_check_of(probe, check, check_from),
                 clock=clock,
                 on_round=self._on_round,
+                timed=any(PROBE_DURATION in query.metric_names for query in self._queries.values()),
             )
             for probe in probes
         ]

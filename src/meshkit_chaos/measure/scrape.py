@@ -15,6 +15,7 @@ from typing import Final
 import httpx2
 
 from meshkit_chaos.clock import Clock
+from meshkit_chaos.indicators.rounds import by_cause
 from meshkit_chaos.journal.recorder import MemberSamples, Sample
 from meshkit_chaos.journal.samples import Round
 from meshkit_chaos.measure.exposition import LARGEST_PAGE, Parsed, Wanted, parse
@@ -96,7 +97,17 @@ class Scraper:
                 failed[member] = found
             own = [] if isinstance(found, str) else found.samples
             samples[member] = labelled(own, member=member, is_up=member not in failed)
-        return Round(source=SCRAPE, tick=tick, start=taken, end=end, failed=failed), samples
+        troubles = {
+            member: one.cause for member, one in zip(targets, pages, strict=True) if isinstance(one, NoPage) and one.instrument
+        }
+        return Round(
+            source=SCRAPE,
+            tick=tick,
+            start=taken,
+            end=end,
+            failed=failed,
+            doubt=by_cause(troubles, "no result for {members}: {cause}"),
+        ), samples
 
     def _read(self, page: Page | NoPage) -> Parsed | str:
         """What is on the page, or why it has nothing to give."""

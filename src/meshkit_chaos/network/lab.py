@@ -25,6 +25,8 @@ from meshkit_chaos.faults import PacketCounts, Shape, Unshape
 from meshkit_chaos.network import enter
 from meshkit_chaos.network import messages as say
 from meshkit_chaos.network.addresses import hosts_file
+from meshkit_chaos.network.connections import connect
+from meshkit_chaos.network.stopwatch import instrument_time
 from meshkit_chaos.scenario.environment import Network
 from meshkit_chaos.slo.codec import encode
 
@@ -138,9 +140,10 @@ class Lab:
                 raise ConnectionError(
                     f"{origin} reaches nobody called {host}: it is in a network with {', '.join(self.addresses)}"
                 )
-            return await asyncio.open_connection(host, port)
+            return await connect(host, port)
         try:
-            door = await self.door(origin or name)
+            with instrument_time("the lab's network"):
+                door = await self.door(origin or name)
         except EnvironmentProblem as error:
             raise ConnectionError(error.message) from None
         try:

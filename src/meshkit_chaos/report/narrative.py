@@ -223,6 +223,7 @@ _SAFETY: Final[dict[type, _Teller]] = {
     ),
     ev.WatchdogStarted: lambda e: NarrativeLine("watchdog", f"stands by as process {e.pid}", "detail"),
     ev.WatchdogDied: lambda e: NarrativeLine("watchdog", f"process {e.pid} died", "alarm"),
+    ev.RunnerStalled: lambda _: NarrativeLine("stalled", "the runner did not run for a while, so samples are missing", "alarm"),
     ev.FingerprintTaken: lambda e: NarrativeLine(
         "fingerprint", f"{e.when} the fault: {sum(s.up for s in e.members.values())} of {len(e.members)} members up", "detail"
     ),

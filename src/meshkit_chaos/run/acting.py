@@ -81,7 +81,7 @@ class Actor:
         except (ChaosError, TimeoutError) as error:
             self._fact(ev.FaultFailed(node=node.id, reason=_say(error, limit)))
             return
-        self._fact(ev.FaultInjected(node=node.id, running=running.since))
+        self._fact(ev.FaultInjected(node=node.id, running=running.since, starting=running.not_before))
         await self._settle(node.id, node.id)
 
     async def _settle(self, node: str, held: str) -> None:
@@ -329,7 +329,7 @@ class Actor:
             self._fact(ev.RevertFailed(node=node, reason=problem), sync=True)
             return
         await self._tell_replaced(let_go)
-        self._fact(ev.RevertDone(node=node, running=running.since), sync=True)
+        self._fact(ev.RevertDone(node=node, running=running.since, starting=running.not_before), sync=True)
 
     async def _let_go(self, node: str) -> dict[str, str]:
         """Whose process a momentary fault is done with: the undo finds it running, and would hide its death by starting it."""

@@ -27,8 +27,10 @@ from meshkit_chaos.run.live_indicators import NO_LAG, Sight
 from meshkit_chaos.run.machine import State, excused, step
 from meshkit_chaos.run.prerequisites import check_prerequisites
 from meshkit_chaos.run.sampling import FLUSH_EVERY_S, Measuring, SampleOutlet, Sampling
+from meshkit_chaos.run.stalls import watch_stalls
 from meshkit_chaos.run.steadying import Steadying, awaited
 from meshkit_chaos.run.undoing import compared, deployed_anew
+from meshkit_chaos.run.watching import tolerated
 from meshkit_chaos.scenario.kinds.table import kind_of
 from meshkit_chaos.slo import Duration
 
@@ -239,7 +241,11 @@ class Engine:
         self.fact(ev.DeployDone(members=members))
 
     def _start_measuring(self) -> None:
-        self._measuring.start(self._watch_members, lambda: watch_gateway(self._environment, self.fact))
+        self._measuring.start(
+            self._watch_members,
+            lambda: watch_gateway(self._environment, self.fact),
+            lambda: watch_stalls(self._clock, self._append),
+        )
 
     def _sight_of(self, sampler: Sampling) -> Sight:
         return Sight(
@@ -306,6 +312,8 @@ class Engine:
         await self._actor.outlast(self._before)
         within = self._plan.scenario.rollback.within
         until = self._clock.monotonic_ns() + within.ns
+        if not self._state.abort and self._measuring.started:
+            await self._steadying.outages_ended(tolerated(self._plan), until=until)
         await self._look_at_members()
         while True:
             await self._await_verified_indicators(until)
@@ -321,6 +329,8 @@ class Engine:
 
     async def _look_last(self) -> None:
         await self._samples_arrived()
+        until = self._clock.monotonic_ns() + self._plan.scenario.rollback.within.ns
+        await self._steadying.outages_ended(tolerated(self._plan), until=until)
         await self._look_at_members()
         self._tell(do.LookedLast())
 

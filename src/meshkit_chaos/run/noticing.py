@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator, Mapping
 from typing import Final
 
 from meshkit_chaos.clock import Clock
-from meshkit_chaos.environments.protocol import Environment, SeesStarts
+from meshkit_chaos.environments.protocol import BoundsStarts, Environment, SeesStarts
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import Join, LeverCall, MemberState, Start
 
@@ -16,9 +16,10 @@ _LOOK_EVERY_S: Final = 0.05
 
 
 class Running:
-    """``since``: when all of them were first seen to run (monotonic ns); None where nobody saw it."""
+    """The last of the members started from ``not_before`` to ``since`` (monotonic ns). None where that was not seen."""
 
     def __init__(self) -> None:
+        self.not_before: int | None = None
         self.since: int | None = None
 
 
@@ -36,6 +37,8 @@ async def noticing(
         yield running
         seen = [since for member in members if (since := environment.running_since(member)) is not None]
         running.since = max(seen) if len(seen) == len(members) else None
+        if isinstance(environment, BoundsStarts) and running.since is not None:
+            running.not_before = max(environment.started_after(member) or 0 for member in members) or None
         return
     looking = asyncio.create_task(_look(environment, clock, running, _identities(members, instead_of)))
     try:
@@ -53,6 +56,8 @@ async def _look(environment: Environment, clock: Clock, running: Running, before
     while running.since is None:
         await asyncio.sleep(_LOOK_EVERY_S)
         with contextlib.suppress(EnvironmentProblem):
-            seen = await environment.observe()
+            asked, seen = clock.monotonic_ns(), await environment.observe()
             if all(name in seen and seen[name].up and seen[name].identity != identity for name, identity in before.items()):
                 running.since = clock.monotonic_ns()
+            else:
+                running.not_before = asked

@@ -6,7 +6,7 @@ Takes what the engine sees; tells the machine, and writes for each indicator whe
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 
 from meshkit_chaos.clock import Clock
@@ -39,6 +39,12 @@ class Steadying:
         now, sight = self.clock.monotonic_ns(), self.sight()
         seen = await asyncio.gather(*(sight.until_good(name, after=now, within=within) for name in self.indicators))
         return all(met for met, _ in seen)
+
+    async def outages_ended(self, limits: Mapping[str, int], *, until: int) -> None:
+        """Wait for each indicator that is bad now, for its limit in ns at most, and not beyond ``until``."""
+        now, sight = self.clock.monotonic_ns(), self.sight()
+        waits = {name: Duration(max(0, min(ns, until - now))) for name, ns in limits.items() if sight.last(name).state == "bad"}
+        await asyncio.gather(*(sight.until_good(name, after=now, within=within) for name, within in waits.items()))
 
     async def again(self, command: do.AwaitSteadyState) -> None:
         self.tell(do.SteadyAgain(await self.good(Duration(command.within))))

@@ -48,6 +48,16 @@ def good_enough_from(plan: Plan, injected: Mapping[str, int], reverted: Mapping[
     return max(asked, now + _margin(plan)) if asked > now else None
 
 
+def tolerated(plan: Plan) -> dict[str, int]:
+    """By indicator, how long an outage that is still going on must be watched to know whether ``stay`` tolerates it."""
+    longest: dict[str, int] = {}
+    for objective in plan.scenario.objectives:
+        if objective.form == "stay" and (objective.tolerate is None or objective.tolerate.ns):
+            watched = (objective.tolerate.ns if objective.tolerate else 0) + _margin(plan)
+            longest[objective.indicator] = max(watched, longest.get(objective.indicator, 0))
+    return longest
+
+
 def _recovered(plan: Plan, reverted: Mapping[str, int]) -> int:
     last = max(reverted.values(), default=0)
     instants = [

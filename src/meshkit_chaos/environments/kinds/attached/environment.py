@@ -20,7 +20,7 @@ from meshkit_chaos.clock import SystemClock, boot_id
 from meshkit_chaos.environments import permission
 from meshkit_chaos.environments.acts.layers import MemberActs
 from meshkit_chaos.environments.allowed_commands import Runner
-from meshkit_chaos.environments.checks import run_secretly
+from meshkit_chaos.environments.checks import command_result, run_secretly
 from meshkit_chaos.environments.commands import Ended, Ledger, end_left_commands, find_program
 from meshkit_chaos.environments.kinds.attached.resolving import resolve_attached
 from meshkit_chaos.environments.permission import NOTHING, Allowed
@@ -124,6 +124,7 @@ class AttachedEnvironment:
         self._in_doubt: set[str] = set()
         self._words: dict[str, str] = {}
         self._running_since: dict[str, int] = {}
+        self._started_after: dict[str, int] = {}
         self._client = member_client(state.description.tls, _folder_of(state.description))
         self._acts = MemberActs(folder, state.description, dict, self)
 
@@ -196,7 +197,7 @@ class AttachedEnvironment:
             ended = await self._run(spec, check.argv, what=f"the check {check.argv[0]!r} of {spec.name}", within=within)
         except (EnvironmentProblem, CannotRun) as error:
             return CheckResult(False, error.message)
-        return CheckResult(ended.status == 0, f"{check.argv[0]!r} ended with status {ended.status}")
+        return command_result(check.argv[0], ended.status, ended.tail)
 
     async def pull(self, call: LeverCall) -> None:
         spec = self._spec(call.member)
@@ -213,6 +214,7 @@ class AttachedEnvironment:
                     await self._until_running(spec)
             case Start():
                 self._running_since.pop(spec.name, None)
+                self._started_after[spec.name] = SystemClock().monotonic_ns()
                 if spec.name in self._in_doubt or not (await self._state_of(spec)).up:
                     await self._do(spec, call)
                 await self._until_ready(spec)
@@ -224,6 +226,9 @@ class AttachedEnvironment:
                 raise EnvironmentProblem(
                     f"{lever_name(call)} is not possible on {spec.name}: it is attached, not started by us"
                 )
+
+    def started_after(self, member: str) -> int | None:
+        return self._started_after.get(member)
 
     def running_since(self, member: str) -> int | None:
         return self._running_since.get(member)

@@ -87,6 +87,7 @@ class ComposeEnvironment:
         self._may_run = permission.allowed(permission.commands_of(description)) if may_run is None else may_run
         self._specs = {spec.name: spec for spec in state.members}
         self._running_since: dict[str, int] = {}
+        self._started_after: dict[str, int] = {}
         self._server = ""
 
         self.containers = containers = ProjectContainers(DockerEngine(engine_of(state)), project_of(state), self._specs)
@@ -167,6 +168,7 @@ class ComposeEnvironment:
         self._running_since.pop(spec.name, None)
         refuse_changed_binary(spec, self.state)
         async with self._links.turn:
+            self._started_after[spec.name] = SystemClock().monotonic_ns()
             if joining:
                 await self._deployment.up(await self._routes.location(), joining=spec.name)
                 await self._limits.renew(spec.name)
@@ -176,6 +178,9 @@ class ComposeEnvironment:
             await self._links.renew()
         await self._lifecycle.reattach_sidecars(spec.name)
         await self._until_ready(spec.name)
+
+    def started_after(self, member: str) -> int | None:
+        return self._started_after.get(member)
 
     def running_since(self, member: str) -> int | None:
         return self._running_since.get(member)

@@ -10,7 +10,8 @@ import asyncio
 import errno
 import ipaddress
 import socket
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Final
 from urllib.parse import urlsplit
@@ -23,7 +24,9 @@ from meshkit_chaos.environments.kinds.compose.programs import address_of
 from meshkit_chaos.environments.reach import FromHere
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.network.lab import Streams
+from meshkit_chaos.network.stopwatch import instrument_failed, instrument_time, through_relay
 
+ENGINE: Final = "the Docker Engine"
 _LOOPBACK: Final = "127.0.0.1"
 
 
@@ -63,6 +66,17 @@ async def locate(engine: DockerEngine) -> EngineLocation:
     return EngineLocation(host=_LOOPBACK, direct=native and any(name == device for _, name in socket.if_nameindex()))
 
 
+@contextmanager
+def _asking_engine() -> Iterator[None]:
+    """An Engine that is slow or away says nothing about the member that is looked up."""
+    try:
+        with instrument_time(ENGINE):
+            yield
+    except EnvironmentProblem as error:
+        instrument_failed(error.message)
+        raise
+
+
 class ContainerRoutes(FromHere):
     """A ``Reach`` that knows the containers of a project by name; any other host is connected to as usual."""
 
@@ -76,14 +90,15 @@ class ContainerRoutes(FromHere):
 
     async def resolve(self, host: str, port: int) -> tuple[str, int]:
         """Raises EnvironmentProblem. One that is down is never tried: its address may be another container's by now."""
-        container = (await self._containers.listed()).get(member_name(host))
-        if container is None and host not in self._containers.members:
-            return host, port
-        if container is not None and container.up and container.shared_network.startswith("container:"):
-            container = await self._containers.by_id(container.shared_network.removeprefix("container:"))
+        with _asking_engine():
+            location, container = await self.location(), (await self._containers.listed()).get(member_name(host))
+            if container is None and host not in self._containers.members:
+                return host, port
+            if container is not None and container.up and container.shared_network.startswith("container:"):
+                container = await self._containers.by_id(container.shared_network.removeprefix("container:"))
         if container is None or not container.up:
             raise EnvironmentProblem(f"the container of {host} is not running")
-        if (route := (await self.location()).route(container, port)) is None:
+        if (route := location.route(container, port)) is None:
             raise EnvironmentProblem(f"port {port} of {host} cannot be reached from here: publish it in the compose file")
         return route
 
@@ -98,6 +113,7 @@ class ContainerRoutes(FromHere):
         real = dict(values)
         if any("${member.container}" in word for word in argv):
             real["member.container"] = (await self._container(values["member.name"])).id
+            through_relay(ENGINE, lambda: self._containers.engine.call("GET", "/_ping"))  # as `docker exec` goes
         for key, name in values.items():
             if key.endswith(".host") and any(f"${{{key}}}" in word for word in argv):
                 real[key] = next(iter((await self._container(name)).addresses), name)
@@ -109,7 +125,9 @@ class ContainerRoutes(FromHere):
         return real
 
     async def _container(self, name: str) -> Container:
-        return (await self._containers.listed()).get(name) or await self._containers.needed(name)
+        with _asking_engine():
+            listed = await self._containers.listed()
+        return listed.get(name) or await self._containers.needed(name)
 
     async def for_url(self, url: str) -> str:
         """The same for an address, whose host may be a service. Raises EnvironmentProblem."""

@@ -6,13 +6,14 @@ from pathlib import Path
 
 from meshkit_chaos.environments import permission
 from meshkit_chaos.environments.allowed_commands import Runner
-from meshkit_chaos.environments.checks import run_secretly
+from meshkit_chaos.environments.checks import command_result, run_secretly
 from meshkit_chaos.environments.commands import Ended, Ledger
 from meshkit_chaos.environments.kinds.kubernetes.levers.scope import MeshScope
-from meshkit_chaos.environments.kinds.kubernetes.reaching import Knocking, PodReach, pod_client
+from meshkit_chaos.environments.kinds.kubernetes.reaching import API_SERVER, Knocking, PodReach, pod_client
 from meshkit_chaos.environments.secrets import Secrets
 from meshkit_chaos.environments.state import EnvironmentState
 from meshkit_chaos.errors import CannotRun, EnvironmentProblem
+from meshkit_chaos.network.stopwatch import through_relay
 from meshkit_chaos.slo import Check, CheckResult, CommandCheck, Duration, TcpCheck
 
 
@@ -29,11 +30,13 @@ class PodAsking:
 
     async def check(self, member: str, check: Check, timeout: Duration) -> CheckResult:  # noqa: ASYNC109  # part of the check
         if isinstance(check, CommandCheck):
+            if any("${member.pod}" in word for word in check.argv):  # as `kubectl exec` goes
+                through_relay(API_SERVER, self._pods.workload)
             try:
                 ended = await self._run(member, check.argv, what=f"the check {check.argv[0]!r} of {member}", within=timeout)
             except (EnvironmentProblem, CannotRun) as error:
                 return CheckResult(False, error.message)
-            return CheckResult(ended.status == 0, f"{check.argv[0]!r} ended with status {ended.status}")
+            return command_result(check.argv[0], ended.status, ended.tail)
         return await run_secretly(
             check,
             values=self._values(member),

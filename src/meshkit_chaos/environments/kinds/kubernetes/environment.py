@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -32,11 +33,24 @@ from meshkit_chaos.environments.kinds.kubernetes.own_namespace import (
 )
 from meshkit_chaos.environments.kinds.kubernetes.pods import WorkloadPods
 from meshkit_chaos.environments.kinds.kubernetes.preflight import cluster_lacks, mesh_lacks
+from meshkit_chaos.environments.kinds.kubernetes.starts import PodStarts
 from meshkit_chaos.environments.role_holders import role_holders
 from meshkit_chaos.environments.secrets import Secrets
 from meshkit_chaos.environments.state import EnvironmentState, save_state
 from meshkit_chaos.errors import CannotRun, EnvironmentProblem
-from meshkit_chaos.faults import Impose, LeverCall, Lift, MemberState, NamedLever, Resume, Start, Stop, Unshape, lever_name
+from meshkit_chaos.faults import (
+    Impose,
+    Kill,
+    LeverCall,
+    Lift,
+    MemberState,
+    NamedLever,
+    Resume,
+    Start,
+    Stop,
+    Unshape,
+    lever_name,
+)
 from meshkit_chaos.journal.events import MemberUp
 from meshkit_chaos.plan import Capabilities, Plan, capabilities_of
 from meshkit_chaos.slo import Check, CheckResult, CommandCheck, Duration
@@ -59,7 +73,7 @@ class KubernetesEnvironment:
         self._description = description = state.description
         self._folder, self._for_one_run = folder, for_one_run
         self._specs = {spec.name: spec for spec in state.members}
-        self._running_since: dict[str, int] = {}
+        self._starts = PodStarts(SystemClock())
         self._clock = SystemClock()
         self._taking = asyncio.Lock()
         self.secrets = Secrets.of(description)
@@ -197,6 +211,10 @@ class KubernetesEnvironment:
                 return
             case Stop(drain=True) if (await self.observe())[call.member].up:
                 await drain(call.member, self._description.drain, self.check)
+        if isinstance(call, Kill | Stop):
+            self._starts.ending(call.member, (await self.scope.pods.look()).get(call.member))
+        if isinstance(call, Start):
+            self._starts.expect(call.member)
         await self._levers.pull(call, held=held, restarts=restarts)
         if isinstance(call, Start):
             await self._until_ready(call.member, self.scope.ready_within)
@@ -204,17 +222,18 @@ class KubernetesEnvironment:
     async def _until_ready(self, member: str, within: Duration) -> None:
         """By the pod's own readiness, and then by the document's."""
         ready, last = self._description.ready, CheckResult(False)
-        self._running_since.pop(member, None)
         async with in_time(within, f"member {member} was not ready", lambda: last.detail or self.scope.trouble(member)):
-            await self.scope.pods.until(member, lambda pod: pod is not None and pod.running)
-            self._running_since[member] = self._clock.monotonic_ns()
+            await self.scope.pods.until(member, partial(self._starts.has_started, member))
             await self.scope.pods.until(member, lambda pod: pod is not None and pod.ready)
             while ready is not None and not last.ok:
                 last = await self.check(member, ready.check, self._timeout_of(ready.check))
                 await asyncio.sleep(0 if last.ok else _ASK_EVERY_S)
 
     def running_since(self, member: str) -> int | None:
-        return self._running_since.get(member)
+        return self._starts.latest.get(member)
+
+    def started_after(self, member: str) -> int | None:
+        return self._starts.earliest.get(member)
 
     async def observe(self) -> dict[str, MemberState]:
         return {

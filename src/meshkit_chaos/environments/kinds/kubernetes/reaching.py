@@ -23,10 +23,12 @@ from meshkit_chaos.environments.reach import FromHere
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.network.clients import member_client
 from meshkit_chaos.network.lab import Streams
+from meshkit_chaos.network.stopwatch import instrument_failed, instrument_time, through_relay
 from meshkit_chaos.scenario.kinds.kubernetes.settings import KubernetesMesh, ReachBy
 from meshkit_chaos.scenario.metric_sources import TlsFiles
 from meshkit_chaos.slo import Duration
 
+API_SERVER: Final = "the API server"
 _REFUSAL_WITHIN_S: Final = 1.0
 
 
@@ -55,15 +57,26 @@ class PodReach(FromHere):
         pod = await self._pod(host)
         if self.direct:
             return await super().connect(pod.address, port)
+        self.note_tunnel(host, port)
         return await self._forwarder.connect(self._namespace, pod.name, port)
+
+    def note_tunnel(self, host: str, port: int) -> None:
+        """An open tunnel goes silent when its kubelet stalls. Opening another one shows whether it has."""
+        if self.tunnels(host) and (pod := self._pods.last.get(self._hosts[host.lower()])) is not None:
+            through_relay(f"the port-forward to {pod.name}", lambda: self._forwarder.ping(self._namespace, pod.name, port))
 
     async def _pod(self, host: str) -> MemberPod:
         member = self._hosts[host.lower()]
         pod = self._pods.last.get(member)
-        try:
-            pod = pod if pod is not None and pod.address else await self._pods.of(member)
-        except EnvironmentProblem as error:
-            raise ConnectionError(error.message) from None
+        if pod is None or not pod.address:
+            try:
+                with instrument_time(API_SERVER):
+                    pod = (await self._pods.look()).get(member)
+            except EnvironmentProblem as error:
+                instrument_failed(error.message)
+                raise ConnectionError(error.message) from None
+        if pod is None:
+            raise ConnectionError(f"{member} has no pod in namespace {self._namespace}")
         if not pod.address:
             raise ConnectionError(f"pod {pod.name} has no address yet")
         return pod
@@ -78,6 +91,7 @@ class PodReach(FromHere):
         return self._by == "proxy" and url.host in self._hosts and plain and request.method in {"GET", "HEAD", "POST"}
 
     async def by_proxy(self, request: httpx2.Request) -> httpx2.Response:
+        through_relay(API_SERVER, self._pods.workload)
         try:
             return await self._proxy.send(self._namespace, (await self._pod(request.url.host)).name, request)
         except (OSError, EnvironmentProblem) as error:
@@ -109,6 +123,7 @@ class _PodTransport(httpx2.AsyncBaseTransport):
     async def handle_async_request(self, request: httpx2.Request) -> httpx2.Response:
         if self._reach.proxies(request):
             return await self._reach.by_proxy(request)
+        self._reach.note_tunnel(request.url.host, request.url.port or (443 if request.url.scheme == "https" else 80))
         return await self._connecting.send(request, stream=True)
 
     async def aclose(self) -> None:

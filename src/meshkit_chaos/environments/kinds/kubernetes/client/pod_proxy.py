@@ -16,8 +16,10 @@ from meshkit_chaos.environments.kinds.kubernetes.client.api import status_messag
 from meshkit_chaos.environments.kinds.kubernetes.client.connection import ApiConnection
 from meshkit_chaos.environments.kinds.kubernetes.client.resources import PODS
 from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.network.stopwatch import instrument_failed
 
 _OF_ONE_HOP: Final = frozenset({"host", "connection", "content-length", "transfer-encoding"})
+_ABOUT_THE_SERVER: Final = frozenset({401, 403, 429, 504})
 _SHORT: Final = 65536
 _LINGER_S: Final = 3
 
@@ -43,12 +45,18 @@ class PodProxy:
 
     async def _ask(self, target: str, request: httpx2.Request) -> httpx2.Response:
         headers = {name: value for name, value in request.headers.items() if name not in _OF_ONE_HOP}
-        answer = await self._connection.send(request.method, target, headers=headers, content=await request.aread())
+        try:
+            answer = await self._connection.send(request.method, target, headers=headers, content=await request.aread())
+        except (httpx2.HTTPError, EnvironmentProblem) as error:  # it reports a pod that does not answer with a status
+            instrument_failed(f"the API server failed: {str(error) or type(error).__name__}")
+            raise
         if int(answer.headers.get("content-length", _SHORT)) >= _SHORT:
             return answer
         async with contextlib.aclosing(answer):
             body = b"".join([piece async for piece in answer.aiter_raw()])
         if answer.is_error and (said := status_message(body)):
+            if answer.status_code in _ABOUT_THE_SERVER:
+                instrument_failed(f"the API server refused the request: {said}")
             raise httpx2.ConnectError(said, request=request)
         return httpx2.Response(answer.status_code, stream=httpx2.ByteStream(body), headers=answer.headers)
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import base64
+import contextlib
 import os
 import socket
 from http import HTTPStatus
@@ -24,11 +25,19 @@ from meshkit_chaos.environments.kinds.kubernetes.client.connection import ApiCon
 from meshkit_chaos.environments.kinds.kubernetes.client.resources import PODS
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.network.lab import Streams
+from meshkit_chaos.network.stopwatch import instrument_failed, instrument_time
 
 PROTOCOL: Final = "v4.channel.k8s.io"
 DATA: Final = b"\0"
 ERROR: Final = b"\1"
 _PIECE: Final = 65536
+_ABOUT_THE_POD: Final = frozenset({HTTPStatus.BAD_REQUEST, HTTPStatus.NOT_FOUND})
+_POD_IS_GONE: Final = ("sandbox", "not found", "not running")
+"""A kubelet passes these on from the container runtime, with status 500."""
+
+
+class _NoTunnel(ConnectionError):
+    """The API server or the kubelet failed, which says nothing about the pod."""
 
 
 class PortForwarder:
@@ -40,7 +49,12 @@ class PortForwarder:
 
     async def connect(self, namespace: str, pod: str, port: int) -> Streams:
         """Raises OSError. That nobody listens in the pod is only known later: reading raises it."""
-        answer = await self._upgrade(f"{PODS.path(namespace, pod, 'portforward')}?ports={port}")
+        try:
+            with instrument_time(f"the port-forward to {pod}"):
+                answer = await self._upgrade(namespace, pod, port)
+        except _NoTunnel as error:
+            instrument_failed(str(error))
+            raise
         near, far = socket.socketpair()
         far.setblocking(False)
         tunnel = _Tunnel(answer, far)
@@ -51,7 +65,13 @@ class PortForwarder:
         tunnel.reader.set_result(reader)
         return reader, writer
 
-    async def _upgrade(self, target: str) -> httpx2.Response:
+    async def ping(self, namespace: str, pod: str, port: int) -> None:
+        """Return once the API server and the kubelet have answered, even if only that the pod is gone. Raises OSError."""
+        with contextlib.suppress(ConnectionRefusedError):
+            await (await self._upgrade(namespace, pod, port)).aclose()
+
+    async def _upgrade(self, namespace: str, pod: str, port: int) -> httpx2.Response:
+        target = f"{PODS.path(namespace, pod, 'portforward')}?ports={port}"
         headers = {
             "Connection": "Upgrade",
             "Upgrade": "websocket",
@@ -65,8 +85,10 @@ class PortForwarder:
                 return answer
             await answer.aread()
         except (httpx2.HTTPError, EnvironmentProblem) as error:
-            raise ConnectionError(f"no port-forward: {str(error) or type(error).__name__}") from None
-        raise ConnectionError(ApiRefusal("a port-forward", answer).message)
+            raise _NoTunnel(f"no port-forward: {str(error) or type(error).__name__}") from None
+        refusal = ApiRefusal("a port-forward", answer)
+        pod_is_gone = refusal.status in _ABOUT_THE_POD or any(words in refusal.said for words in _POD_IS_GONE)
+        raise (ConnectionRefusedError if pod_is_gone else _NoTunnel)(refusal.message)
 
     async def close(self) -> None:
         for task in self._tunnels:

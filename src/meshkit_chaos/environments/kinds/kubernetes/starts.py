@@ -1,0 +1,54 @@
+"""When a member's pod started again: with its first container, which may be an init container."""
+
+from __future__ import annotations
+
+from datetime import datetime
+from typing import Final
+
+from meshkit_chaos.clock import Clock
+from meshkit_chaos.environments.kinds.kubernetes.client.resources import at
+from meshkit_chaos.environments.kinds.kubernetes.pods import MemberPod
+
+_SECOND: Final = 10**9
+_REPORTED_WITHIN_NS: Final = 3 * _SECOND
+"""A kubelet reports a start within about two seconds."""
+
+
+class PodStarts:
+    """Each start lies from ``earliest`` to ``latest``, in monotonic ns."""
+
+    def __init__(self, clock: Clock) -> None:
+        self.earliest: dict[str, int] = {}
+        self.latest: dict[str, int] = {}
+        self._clock = clock
+        self._ended: dict[str, str] = {}
+        self._ending_since: dict[str, int] = {}
+
+    def ending(self, member: str, pod: MemberPod | None) -> None:
+        """The member is about to be killed or stopped."""
+        self._ended[member] = pod.uid if pod is not None else ""
+        self._ending_since[member] = self._clock.monotonic_ns()
+
+    def expect(self, member: str) -> None:
+        """The member is about to be started."""
+        self.earliest.pop(member, None)
+        self.latest.pop(member, None)
+
+    def has_started(self, member: str, pod: MemberPod | None) -> bool:
+        """Take note of the start once the pod shows it. In a pod that was not replaced, only the member's container counts."""
+        if pod is None:
+            return False
+        containers = [pod.status] if pod.running else []
+        if self._ended.get(member, pod.uid) != pod.uid:
+            containers = [*at(pod.found, "status.initContainerStatuses", ()), *at(pod.found, "status.containerStatuses", ())]
+        states = [one.get("state", {}) for one in containers]
+        started = [state[name] for state in states for name in ("running", "terminated") if name in state]
+        if not started:
+            return False
+        now = self.latest[member] = self._clock.monotonic_ns()
+        stamps = [datetime.fromisoformat(one["startedAt"]).timestamp() for one in started if one.get("startedAt")]
+        if stamps and member in self._ending_since:
+            by_node = round(min(stamps)) * _SECOND - self._clock.wall_ns() + now
+            # `startedAt` is rounded down to seconds. If it lies in the future, the node's clock is ahead.
+            self.earliest[member] = max(by_node if by_node <= now else now - _REPORTED_WITHIN_NS, self._ending_since[member])
+        return True

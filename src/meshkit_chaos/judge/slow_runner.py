@@ -1,0 +1,40 @@
+"""What a record shows of a runner that was too slow, and what that cost."""
+
+from __future__ import annotations
+
+from itertools import pairwise
+from typing import Final
+
+from meshkit_chaos.indicators import probes_of
+from meshkit_chaos.journal import events as ev
+from meshkit_chaos.journal.record import Record, fault_windows
+from meshkit_chaos.judge.phrases import counted, listed, say
+
+_SOON_NS: Final = 500 * 10**6
+"""An undo that begins this soon after a stall was waiting for it. A stall is also noticed a little late."""
+_MISSED: Final = 1.5
+
+
+def lateness(record: Record) -> str:
+    """How the runner was late, in words, or an empty string."""
+    stalls = [entry.t - event.since for entry, event in record.of(ev.RunnerStalled)]
+    late = 0
+    for name, probe in probes_of(record.started.plan.scenario.indicators if record.started else ()).items():
+        rounds = record.samples.rounds_of(name)
+        late += sum(bool(one.failed and one.stalled) for one in rounds)
+        late += sum(later.tick - one.tick > _MISSED * probe.every.ns for one, later in pairwise(rounds))
+    parts = [f"the runner was stalled for {say(sum(stalls))}"] if stalls else []
+    return listed([*parts, *([f"probes were late {counted(late, 'time')}"] if late else [])])
+
+
+def undo_delay(record: Record, since: int, until: int) -> int:
+    """By how much stalls kept faults in force for longer than planned between two instants, in ns."""
+    undos = [
+        (window.intended, window.acted) if window.restarts else (window.revert_intended, window.undone)
+        for window in fault_windows(record)
+    ]
+    return sum(
+        max(0, min(entry.t, until) - max(event.since - _SOON_NS // 5, since))
+        for entry, event in record.of(ev.RunnerStalled)
+        if any(begun and done and begun - _SOON_NS <= entry.t and event.since <= done + _SOON_NS // 5 for begun, done in undos)
+    )

@@ -1,0 +1,64 @@
+"""Open a TCP connection to a member from this machine, without charging the member for the name lookup."""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import ipaddress
+import socket
+from typing import Final
+
+from meshkit_chaos.network.stopwatch import instrument_failed, instrument_time
+
+_Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
+_NEXT_ADDRESS_AFTER_S: Final = 0.25
+_OUR_SHORTAGES: Final = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM})
+
+
+async def connect(host: str, port: int) -> _Streams:
+    """Raises OSError. A name that does not exist counts against the member."""
+    addresses = await _addresses(host, port)
+    return await (_open(addresses[0], port) if len(addresses) == 1 else _first_to_open(addresses, port))
+
+
+async def _first_to_open(addresses: list[str], port: int) -> _Streams:
+    """Try the next address when one fails or is slow, as RFC 8305 describes."""
+    attempts: list[asyncio.Task[_Streams]] = []
+    winner = None
+    try:
+        while winner is None:
+            if len(attempts) < len(addresses):
+                attempts.append(asyncio.create_task(_open(addresses[len(attempts)], port)))
+            if not (pending := [one for one in attempts if not one.done()]):
+                return attempts[0].result()  # all have failed, so this raises
+            await asyncio.wait(pending, timeout=_NEXT_ADDRESS_AFTER_S, return_when=asyncio.FIRST_COMPLETED)
+            winner = next((one for one in attempts if one.done() and one.exception() is None), None)
+        return winner.result()
+    finally:
+        for one in attempts:
+            if not one.cancel() and one is not winner and one.exception() is None:
+                one.result()[1].close()
+
+
+async def _addresses(host: str, port: int) -> list[str]:
+    try:
+        return [str(ipaddress.ip_address(host))]
+    except ValueError:
+        pass
+    try:
+        with instrument_time(f"the DNS lookup of {host}"):
+            found = await asyncio.get_running_loop().getaddrinfo(host, port, type=socket.SOCK_STREAM)
+    except socket.gaierror as error:
+        if error.errno in {socket.EAI_AGAIN, socket.EAI_FAIL}:
+            instrument_failed(f"the DNS lookup of {host} failed: {error.strerror}")
+        raise
+    return list(dict.fromkeys(str(address[0]) for *_, address in found))
+
+
+async def _open(address: str, port: int) -> _Streams:
+    try:
+        return await asyncio.open_connection(address, port)
+    except OSError as error:
+        if error.errno in _OUR_SHORTAGES:
+            instrument_failed(f"the runner could not open a connection: {error.strerror}")
+        raise

@@ -1,0 +1,49 @@
+"""The clock of ``recover`` starts with a pod's first container."""
+
+from __future__ import annotations
+
+import pytest
+
+from meshkit_chaos.clock import ManualClock, iso
+from meshkit_chaos.environments.kinds.kubernetes.pods import MemberPod
+from meshkit_chaos.environments.kinds.kubernetes.starts import PodStarts
+
+S = 10**9
+WALL = 1_767_225_600 * S
+WAITING = {"waiting": {"reason": "PodInitializing"}}
+
+
+def since(state: str, second: int) -> dict[str, dict[str, str]]:
+    return {state: {"startedAt": iso(WALL + second * S)[:19] + "Z"}}
+
+
+def pod(uid: str, init: object, main: object) -> MemberPod:
+    status = {
+        "initContainerStatuses": [{"name": "init", "state": init}],
+        "containerStatuses": [{"name": "main", "state": main}],
+    }
+    return MemberPod({"metadata": {"uid": uid}, "status": status}, "main")
+
+
+@pytest.mark.parametrize(
+    ("seen", "earliest"),
+    [
+        (pod("new", WAITING, WAITING), None),
+        (pod("new", since("running", 18), WAITING), 18),
+        (pod("new", since("terminated", 17), since("running", 19)), 17),
+        (pod("old", since("terminated", 1), WAITING), None),
+        (pod("old", since("terminated", 1), since("running", 19)), 19),
+        (pod("new", since("running", -500), WAITING), 10),
+        (pod("new", since("running", 500), WAITING), 17),
+    ],
+    ids=["pending", "init runs", "init done", "same pod waits", "same pod runs", "node behind", "node ahead"],
+)
+def test_a_pod_starts_with_its_first_container(seen: MemberPod, earliest: int | None) -> None:
+    """The member is ended at second 10 and seen again at second 20. The start lies between ``startedAt`` and then."""
+    clock = ManualClock(wall_ns=WALL)
+    starts = PodStarts(clock)
+    clock.advance_to(10 * S)
+    starts.ending("m", pod("old", since("terminated", 1), since("running", 2)))
+    clock.advance_to(20 * S)
+    assert starts.has_started("m", seen) == (earliest is not None)
+    assert (starts.earliest.get("m"), starts.latest.get("m")) == ((earliest * S, 20 * S) if earliest else (None, None))

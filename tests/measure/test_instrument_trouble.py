@@ -1,0 +1,153 @@
+"""Trouble in the instrument is unknown: it is never counted for or against a member. In virtual time."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections.abc import Awaitable, Callable
+
+import httpx2
+import pytest
+from virtual_time import VirtualLoop, run_virtually
+
+from meshkit_chaos.environments.kinds.simulated.handing import HandingClient
+from meshkit_chaos.indicators import Facts, Follower
+from meshkit_chaos.journal.recorder import Recorder
+from meshkit_chaos.measure.fetch import NoPage, fetch
+from meshkit_chaos.measure.probes import Prober
+from meshkit_chaos.network.stopwatch import instrument_failed, instrument_time, through_relay
+from meshkit_chaos.slo import Band, CheckResult, Duration, Indicator, Probe, TcpCheck
+
+MS = 10**6
+FROZEN = math.inf
+Trouble = Callable[[VirtualLoop], Awaitable[None]]
+
+
+async def no_trouble(loop: VirtualLoop) -> None:
+    """The instrument works."""
+
+
+def stall(at: float, lasting: float) -> Trouble:
+    async def trouble(loop: VirtualLoop) -> None:
+        loop.call_later(at, loop.hang, round(lasting * 1e9))
+
+    return trouble
+
+
+def lookup(lasting: float) -> Trouble:
+    async def trouble(loop: VirtualLoop) -> None:
+        with instrument_time("the lookup"):
+            await asyncio.sleep(lasting)
+
+    return trouble
+
+
+def relay(hangs_for: float) -> Trouble:
+    async def trouble(loop: VirtualLoop) -> None:
+        until = loop.time() + hangs_for
+        through_relay("the relay", lambda: asyncio.sleep(max(0.01, until - loop.time())))
+        await asyncio.sleep(hangs_for)
+
+    return trouble
+
+
+async def broken_lookup(loop: VirtualLoop) -> None:
+    instrument_failed("the lookup failed")
+    raise ConnectionError
+
+
+CASES = {
+    "a quick member": (no_trouble, 0.01, "good"),
+    "a frozen member": (no_trouble, FROZEN, "bad"),
+    "a stall over the timeout of a frozen member": (stall(0.3, 0.45), FROZEN, "bad"),
+    "a stall that hides when the answer came": (stall(0.001, 0.7), 0.01, "unknown"),
+    "a stall that hides that the answer was late": (stall(0.1, 0.9), 0.8, "unknown"),
+    "a short stall": (stall(0.001, 0.2), 0.01, "good"),
+    "a very long stall": (stall(0.1, 60), FROZEN, "unknown"),
+    "a lookup that is slower than the timeout": (lookup(0.8), 0.4, "good"),
+    "a slow lookup of a frozen member": (lookup(0.8), FROZEN, "bad"),
+    "a lookup that hangs": (lookup(3000), 0.01, "unknown"),
+    "a lookup that fails": (broken_lookup, 0.01, "unknown"),
+    "a relay that hangs": (relay(3000), 0.01, "unknown"),
+    "a relay that hangs for a while": (relay(1), 0.01, "unknown"),
+    "a frozen member behind a relay": (relay(0), FROZEN, "bad"),
+}
+
+
+def points_of(query: str, band: str, members: dict[str, tuple[Trouble, float]]) -> list[str]:
+    """The states of an indicator in one round of a probe with a timeout of 500 ms."""
+    loop, recorder, states = VirtualLoop(), Recorder(), []
+    probe = Probe(name="p", check=TcpCheck(address="x:1"), every=Duration.parse("100s"), timeout=Duration(500 * MS))
+    follower = Follower(Indicator(name="i", query=query, band=Band.parse(band), source="p", probe=probe), {"p": probe})
+
+    async def check(member: str, *_: object) -> CheckResult:
+        trouble, latency = members[member]
+        try:
+            await trouble(loop)
+        except ConnectionError:
+            return CheckResult(False, "refused")
+        await asyncio.sleep(min(latency, 3000))
+        return CheckResult(True)
+
+    def on_round(*round_and_samples: object) -> None:
+        recorder.add(*round_and_samples)
+        states.append(follower.at(recorder, round_and_samples[0], Facts()).state)
+
+    prober = Prober(probe=probe, members=members, check=check, clock=loop, on_round=on_round, timed="duration" in query)
+    loop.call_later(0.0005, prober.stop)
+    run_virtually(loop, prober.run())
+    return states
+
+
+@pytest.mark.parametrize(("trouble", "latency", "state"), CASES.values(), ids=CASES)
+def test_a_probe_counts_only_the_members_time(trouble: Trouble, latency: float, state: str) -> None:
+    """The member is good or bad where its own time shows that, and unknown otherwise."""
+    assert points_of('min(probe_success{probe="p"})', ">= 1", {"a": (trouble, latency)}) == [state]
+
+
+@pytest.mark.parametrize(("trouble", "latency", "state"), CASES.values(), ids=CASES)
+def test_a_scrape_is_never_failed_by_the_instrument(trouble: Trouble, latency: float, state: str) -> None:
+    """A member counts as silent only if it had its whole timeout."""
+    loop = VirtualLoop()
+
+    async def answer(*_: str) -> httpx2.Response:
+        await trouble(loop)
+        await asyncio.sleep(min(latency, 3000))
+        return httpx2.Response(200, content=b"x 1\n")
+
+    page = run_virtually(loop, fetch(HandingClient(answer), "http://a/metrics", within=Duration(500 * MS), largest=100))
+    assert (isinstance(page, NoPage) and not page.instrument) == (state == "bad")
+
+
+@pytest.mark.parametrize(
+    ("aggregate", "band", "others", "state"),
+    [
+        ("min", ">= 1", (0.01, 0.01), "unknown"),
+        ("min", ">= 1", (0.01, FROZEN), "bad"),
+        ("max", ">= 1", (0.01, FROZEN), "good"),
+        ("max", ">= 1", (FROZEN, FROZEN), "unknown"),
+        ("avg", "> 0.5", (0.01, 0.01), "good"),
+        ("avg", "> 0.5", (0.01, FROZEN), "unknown"),
+        ("avg", "> 0.5", (FROZEN, FROZEN), "bad"),
+    ],
+)
+def test_a_member_without_a_result_matters_only_if_it_decides(
+    aggregate: str, band: str, others: tuple[float, float], state: str
+) -> None:
+    """``need`` is known where both possible answers of that member give the same state."""
+    members = {"a": (lookup(3000), 0.01), "b": (no_trouble, others[0]), "c": (no_trouble, others[1])}
+    assert points_of(f'{aggregate}(probe_success{{probe="p"}})', band, members) == [state]
+
+
+@pytest.mark.parametrize(
+    ("trouble", "latency", "state"),
+    [
+        (stall(0.001, 0.3), 0.01, "unknown"),
+        (stall(0.001, 0.03), 0.01, "good"),
+        (lookup(0.3), 0.01, "good"),
+        (stall(0.2, 0.1), 0.4, "bad"),
+    ],
+)
+def test_a_duration_is_not_bad_because_of_the_instrument(trouble: Trouble, latency: float, state: str) -> None:
+    """A lookup is left out of the duration, and a stall makes it unknown where it could have crossed the threshold."""
+    assert points_of('max(probe_duration_seconds{probe="p"})', "<= 0.1", {"a": (trouble, latency)}) == [state]
