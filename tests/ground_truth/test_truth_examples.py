@@ -1,0 +1,98 @@
+"""Chosen cases, with the verdict that a user expects. Samples come every 200 ms from each kind of source."""
+
+from __future__ import annotations
+
+import math
+from dataclasses import replace
+from typing import Any
+
+import pytest
+from truth_cases import MEMBERS, Case, Outage, Trouble
+from truth_virtual import plan_of, run_case
+
+PLAIN = Case(
+    seed=0,
+    source="probe",
+    need="majority",
+    counter=False,
+    interval=0.2,
+    timeout=0.2,
+    latency=0.004,
+    stop_time=0,
+    boot_time=0.7,
+    steps=(),
+    objectives=(),
+    outages=(),
+    troubles=(),
+)
+
+
+def fault(kind: str, name: str = "a", member: str = "node-1", **more: Any) -> dict[str, Any]:
+    return {"fault": kind, "id": name, "target": {"names": [member]}, **more}
+
+
+def within(form: str, limit: float, **more: Any) -> dict[str, Any]:
+    return {form: "ok", "id": form, "within": limit, **more}
+
+
+def outage(number: int, delay: float, length: float, anchor: Any = "injection") -> Outage:
+    return Outage(anchor=anchor, number=number, delay=delay, length=length, members=MEMBERS, hangs=False)
+
+
+def case(steps: list[Any], objective: dict[str, Any], *outages: Outage, **more: Any) -> Case:
+    return replace(PLAIN, steps=tuple(steps), objectives=(objective,), outages=outages, **more)
+
+
+def stall(delay: float, length: float) -> tuple[Trouble]:
+    return (Trouble(kind="stall", delay=delay, length=length, members=MEMBERS, size=0),)
+
+
+TWO = [fault("kill", hold=2), {"wait": 1}, fault("kill", "b", "node-2", hold=2)]
+THRICE = [{"repeat": 3, "steps": [fault("kill", hold=0.5), {"wait": 0.8}]}]
+ROLLING = [{"fault": "rolling-restart", "id": "a", "target": {"share": "100%"}, "with": {"pause": 0.6}}]
+HELD = [fault("kill", hold=25)]
+FLAPS = {"flaps": "allowed"}
+STAY = {"stay": "ok", "id": "stay", "during": "hold", "tolerate": 3}
+EXAMPLES = {
+    "two kills": (case(TWO, within("converge", 4), outage(0, 0, 1), outage(1, 0, 1)), "pass"),
+    "two kills, the second slow": (case(TWO, within("converge", 4), outage(0, 0, 1), outage(1, 0, 5)), "fail"),
+    "still down at the second kill": (case(TWO, within("converge", 4), outage(0, 0, 5), outage(1, 0, 1)), "fail"),
+    "repeated kills": (case(THRICE, within("converge", 2), *(outage(number, 0, 1) for number in range(3))), "pass"),
+    "recovery from the first of two": (case(TWO, within("recover", 2, after="a"), outage(0, 0, 1), outage(1, 0, 3)), "pass"),
+    "broken for good by the second": (
+        case(TWO, within("recover", 2, after="a"), outage(0, 0, 1), outage(1, 0, math.inf)),
+        "fail",
+    ),
+    "rolling restart": (case(ROLLING, within("converge", 2), need="all"), "pass"),
+    "rolling restart, one slow member": (case(ROLLING, within("recover", 0.4), outage(0, 0, 1.1, "undo")), "fail"),
+    "a slow start": (case([fault("restart")], within("recover", 5), need="all", boot_time=12), "fail"),
+    "a slow stop": (case(ROLLING, within("recover", 2), need="all", stop_time=9), "pass"),
+    "a long outage with flaps allowed": (case(HELD, within("converge", 4, settle=0.2, **FLAPS), outage(0, 0, 20)), "fail"),
+    "an allowed flap": (case(HELD, within("converge", 2, **FLAPS), outage(0, 0, 1), outage(0, 6, 1)), "pass"),
+    "only the flap": (case(HELD, within("converge", 2, disturbance="optional", **FLAPS), outage(0, 6, 1)), "pass"),
+    "only the flap, but required": (case(HELD, within("converge", 2, **FLAPS), outage(0, 6, 1)), "inconclusive"),
+    "a late onset": (case(HELD, within("converge", 4, onset_within=3, **FLAPS), outage(0, 2, 20)), "fail"),
+    "down from the undo on": (case(TWO[:1], within("recover", 2, **FLAPS), outage(0, 0, 0.6), outage(0, 0, 9, "undo")), "fail"),
+    "a tolerated outage": (case([fault("kill", hold=1)], STAY, outage(0, 0.3, 2.2), boot_time=0.1), "pass"),
+    "an outage that outlasts the run": (case([fault("kill", hold=1)], STAY, outage(0, 0.3, math.inf), boot_time=0.1), "fail"),
+    "an undo that the runner delays": (
+        case([fault("kill", hold=1)], within("converge", 4), need="all", troubles=stall(0.5, 5)),
+        "inconclusive",
+    ),
+}
+
+
+@pytest.mark.parametrize("source", ["probe", "scrape", "prometheus"])
+@pytest.mark.parametrize(("example", "verdict"), EXAMPLES.values(), ids=EXAMPLES)
+def test_each_time_belongs_to_one_injection(example: Case, verdict: str, source: Any) -> None:
+    """The verdict is the same whichever source the samples come from."""
+    example = replace(example, source=source)
+    result = run_case(example, plan_of(example))
+    assert result.verdict["verdict"] == verdict, result.finding(example.objectives[0]["id"])
+
+
+def test_a_stalled_runner_is_named_in_the_verdict() -> None:
+    """The report does not claim that the machine had enough CPU."""
+    example = case(HELD, STAY, troubles=stall(2, 8))
+    result = run_case(example, plan_of(example))
+    assert (result.verdict["verdict"], result.finding("machine-had-enough")["verdict"]) == ("inconclusive", "inconclusive")

@@ -1,0 +1,22 @@
+"""The verdicts of real runs match the ground truth, also when the runner is stalled with SIGSTOP."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+from truth_cases import case_of
+from truth_laws import Tally
+from truth_real import run_case
+
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
+IN_CI, IN_ALL = 8, 100
+
+
+@pytest.mark.parametrize("seed", [pytest.param(seed, marks=[pytest.mark.nightly] * (seed >= IN_CI)) for seed in range(IN_ALL)])
+def test_a_real_run_has_no_wrong_verdict(tmp_path: Path, seed: int) -> None:
+    """The truth comes from the members' own heartbeats and the scripted outages."""
+    tally = Tally()
+    if (result := run_case(case_of(seed, real=True), tmp_path)) is not None:
+        tally.add(result)
+    assert not tally.wrong, (tmp_path / "output").read_text()

@@ -1,0 +1,48 @@
+"""The verdicts of whole runs in virtual time match the ground truth."""
+
+from __future__ import annotations
+
+import ast
+from pathlib import Path
+
+import pytest
+from truth_laws import LEAST_DECIDED
+from truth_virtual import check_seeds
+
+from thoroughness import examples
+
+IN_CI, IN_ALL, AT_A_TIME = 400, 20_000, 200
+ONCE_WRONG = (15, 533)
+"""Seeds that have found a bug."""
+
+
+def batches(start: int, stop: int, *marks: pytest.MarkDecorator) -> list[object]:
+    spans = (range(first, min(first + AT_A_TIME, stop)) for first in range(start, stop, AT_A_TIME))
+    return [pytest.param(seeds, marks=marks, id=f"{seeds.start}-{seeds.stop}") for seeds in spans]
+
+
+@pytest.mark.parametrize(
+    "seeds", [*batches(0, examples(IN_CI)), *batches(IN_CI, IN_ALL, pytest.mark.slow, pytest.mark.nightly)]
+)
+def test_verdicts_match_the_truth(seeds: range) -> None:
+    """No verdict is wrong, a better system does not fail, and clear cases are decided."""
+    tally = check_seeds(seeds)
+    assert not tally.wrong, str(tally)
+    assert len(tally.undecided) <= max(1, (1 - LEAST_DECIDED) * tally.counts["clear"]), str(tally)
+    assert min(tally.counts[name] for name in ("verdict pass", "verdict fail", "clear", "improved")) > 0, str(tally)
+
+
+def test_seeds_that_found_a_bug_stay_right() -> None:
+    """They run with every `make test`."""
+    assert check_seeds(ONCE_WRONG).wrong == []
+
+
+def test_the_oracle_shares_no_code_with_the_product() -> None:
+    """It imports only the standard library."""
+    tree = ast.parse(Path(__file__).with_name("truth_oracle.py").read_text())
+    imported = {
+        getattr(node, "module", None) or node.names[0].name
+        for node in tree.body
+        if isinstance(node, ast.Import | ast.ImportFrom)
+    }
+    assert imported <= {"__future__", "math", "collections.abc", "dataclasses", "itertools", "typing"}

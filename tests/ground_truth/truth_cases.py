@@ -1,0 +1,236 @@
+"""Seeded test cases: a scenario, the outages that its faults cause, and the trouble in the instrument.
+
+A case does not depend on the kind of environment. Its members are called ``MEMBERS``. Each serves ``/health`` and ``/metrics``,
+with the gauge ``member_ok`` and the counter ``member_errors_total``. All times are seconds.
+"""
+
+from __future__ import annotations
+
+import json
+import math
+from dataclasses import dataclass, replace
+from random import Random
+from typing import Any, Literal
+
+MEMBERS = ("node-1", "node-2", "node-3")
+NEEDS = {"any": 1, "majority": 2, "all": 3}
+URL = "http://${member.host}:${member.port.http}"
+
+Source = Literal["scrape", "probe", "prometheus"]
+TroubleKind = Literal["stall", "late-probes", "slow-lookup", "hung-relay", "missed-scrapes"]
+_TROUBLES: dict[Source, tuple[TroubleKind, ...]] = {
+    "scrape": ("stall", "late-probes", "slow-lookup", "hung-relay", "missed-scrapes"),
+    "probe": ("stall", "late-probes", "slow-lookup", "hung-relay"),
+    "prometheus": ("stall", "hung-relay", "missed-scrapes"),
+}
+_DURATIONS = frozenset({"within", "settle", "onset_within", "tolerate", "hold", "wait", "pause", "timeout"})
+
+
+@dataclass(frozen=True, kw_only=True)
+class Outage:
+    """``members`` fail for ``length``, starting ``delay`` after the injection with that ``number`` or after its undo."""
+
+    anchor: Literal["injection", "undo"]
+    number: int
+    delay: float
+    length: float
+    members: tuple[str, ...]
+    hangs: bool
+
+
+@dataclass(frozen=True, kw_only=True)
+class Trouble:
+    """The instrument misbehaves towards ``members`` for ``length``, starting ``delay`` after the first injection."""
+
+    kind: TroubleKind
+    delay: float
+    length: float
+    members: tuple[str, ...]
+    size: float
+
+
+@dataclass(frozen=True, kw_only=True)
+class Case:
+    """``latency``, ``stop_time`` and ``boot_time`` are how long a member takes to answer, to stop, and to become ready."""
+
+    seed: int
+    source: Source
+    need: str
+    counter: bool
+    interval: float
+    timeout: float
+    latency: float
+    stop_time: float
+    boot_time: float
+    steps: tuple[dict[str, Any], ...]
+    objectives: tuple[dict[str, Any], ...]
+    outages: tuple[Outage, ...]
+    troubles: tuple[Trouble, ...]
+
+    @property
+    def period(self) -> float:
+        """The sampling interval plus the time that one sample takes, which is the timeout where a member can hang."""
+        hangs = any(outage.hangs for outage in self.outages) or '"fault": "pause"' in json.dumps(self.steps)
+        return self.interval + (self.timeout if hangs else self.latency)
+
+    def scenario_file(self, environment: str) -> str:
+        scenario = {
+            "id": "case",
+            "title": f"Seed {self.seed}",
+            "steady_state": {"for": 4 * self.interval, "within": 60, "indicators": ["ok"]},
+            "blast_radius": {"members": 3},
+            "timeout": 3600,
+            "steps": self.steps,
+            "objectives": self.objectives,
+        }
+        document = {"version": 1, "environment": environment, "indicators": {"ok": self._indicator()}, "scenarios": [scenario]}
+        return json.dumps(_with_units(document), indent=1)
+
+    def _indicator(self) -> dict[str, Any]:
+        if self.source == "probe":
+            probe = {"http": {"url": f"{URL}/health"}, "every": self.interval, "timeout": self.timeout, "need": self.need}
+            return {"probe": probe}
+        if self.counter:
+            return {"promql": "member_errors_total", "kind": "event"}
+        return {"promql": "sum(member_ok)", "good": f">= {NEEDS[self.need]}"}
+
+    def improved(self) -> Case:
+        """The same case with a system that is never worse: some outages are shorter, start later or do not happen."""
+        rng, outages = Random(f"improved/{self.seed}"), []
+        for outage in self.outages:
+            length = min(outage.length, 40 * self.period)
+            cut = rng.uniform(0, max(0.0, length - 2 * self.period))
+            later, shorter = (
+                replace(outage, delay=outage.delay + cut, length=length - cut),
+                replace(outage, length=length - cut),
+            )
+            outages += rng.choice([[], [], [outage], [later], [shorter]])
+        return replace(self, outages=tuple(outages))
+
+
+def _with_units(value: Any, key: str = "") -> Any:
+    if isinstance(value, dict):
+        return {name: _with_units(item, name) for name, item in value.items()}
+    if isinstance(value, list | tuple):
+        return [_with_units(item) for item in value]
+    if key in _DURATIONS or key in {"for", "every"}:
+        return f"{round(value * 1000)}ms"
+    return f"{round(value * 100)}%" if key == "allowed" else value
+
+
+def case_of(seed: int, *, real: bool = False) -> Case:
+    """With ``real``, the case is short, and its only trouble is a stalled runner, which SIGSTOP can bring about."""
+    rng = Random(f"case/{seed}")
+    source: Source = rng.choice(["scrape", "probe"] if real else ["scrape", "probe", "probe", "prometheus"])
+    interval = 0.2 if real else rng.choice([0.1, 0.2, 0.2, 0.25, 0.5, 1.0])
+    timeout = interval * (rng.choice([0.5, 1, 1, 2]) if source == "probe" and not real else 1)
+    latency = 0.02 if real else min(interval, timeout) * rng.choice([0.02, 0.02, 0.1, 0.4])
+    hangs = rng.random() < 0.35
+    unit = interval + (timeout if hangs else latency)
+
+    def span(least: float, most: float) -> float:
+        return round(rng.uniform(least, most) * unit, 3)
+
+    steps, injections = _steps(rng, span, may_pause=hangs)
+    counter = source != "probe" and rng.random() < 0.25
+    outages = [
+        outage
+        for number in range(injections)
+        for anchor in ("injection", "undo")
+        for outage in _outages(rng, span, anchor, number, everyone=counter, hangs=hangs and source == "probe")
+    ]
+    troubled = rng.random() < 0.5
+    kinds = ("stall", "late-probes") if real else _TROUBLES[source]
+    troubles = [
+        Trouble(
+            kind=rng.choice(kinds),
+            delay=span(0, 8 + 10 * injections),
+            length=rng.choice([span(0.2, 3), span(2, 8), span(8, 12 if real else 40)]),
+            members=rng.choice([MEMBERS, (rng.choice(MEMBERS),)]),
+            size=rng.uniform(0.3, 1.6) * timeout,
+        )
+        for _ in range(rng.choice([1, 1, 2, 3]) * troubled)
+    ]
+    return Case(
+        seed=seed,
+        source=source,
+        need=rng.choice(["any", "majority", "majority", "all"]),
+        counter=counter,
+        interval=interval,
+        timeout=timeout,
+        latency=latency,
+        stop_time=0 if real else rng.choice([0, 0, span(0, 6)]),
+        boot_time=rng.choice([span(2, 4), span(2, 4), span(4, 14)]),
+        steps=tuple(steps),
+        objectives=tuple(_objectives(rng, span, steps)),
+        outages=tuple(outages),
+        troubles=tuple(troubles),
+    )
+
+
+def _steps(rng: Random, span: Any, *, may_pause: bool) -> tuple[list[dict[str, Any]], int]:
+    """The steps of a scenario, and how many injections they make."""
+    first, second = rng.sample(MEMBERS, 2)
+
+    def fault(name: str, member: str, *, held: bool = True) -> dict[str, Any]:
+        kind = rng.choice(["kill", "kill", "stop", "restart", *["pause"] * 3 * may_pause])
+        hold = {"hold": rng.choice([span(2, 6), span(4, 20)])} if held and kind != "restart" else {}
+        return {"fault": kind, "id": name, "target": {"names": [member]}, **hold}
+
+    match rng.choice(["single", "single", "two", "repeated", "rolling", "overlapping", "close"]):
+        case "single":
+            return [fault("a", first, held=rng.random() < 0.8), *rng.choice([[], [{"wait": span(2, 20)}]])], 1
+        case "two":
+            return [fault("a", first), {"wait": span(2, 16)}, fault("b", rng.choice([first, second]))], 2
+        case "repeated":
+            times = rng.choice([2, 3])
+            return [{"repeat": times, "steps": [fault("a", first), {"wait": span(2, 12)}]}], times
+        case "rolling":
+            between = rng.choice([{}, {"between": {"until": "ok", "timeout": span(30, 31), "or_go_on": True}}])
+            rolling = {"fault": "rolling-restart", "id": "a", "target": {"share": "100%"}, "with": {"pause": span(2, 10)}}
+            return [rolling | between], 3
+        case "overlapping":
+            return [fault("a", first, held=False), {"wait": span(2, 12)}, fault("b", second)], 2
+        case _:
+            return [{"parallel": [[fault("a", first)], [{"wait": span(0.1, 3)}, fault("b", second)]]}], 2
+
+
+def _outages(rng: Random, span: Any, anchor: Any, number: int, *, everyone: bool, hangs: bool) -> list[Outage]:
+    shapes = ["none", "short", "short", "short", "long", "repeated", "late"]
+    shapes = [*shapes * 3, "endless"] if anchor == "injection" else [*shapes, *["none"] * 14, "endless"]
+    short = span(2, 5)
+    spans = {
+        "none": [],
+        "short": [(0, short)],
+        "long": [(0, span(5, 24))],
+        "repeated": [(0, short), (short + span(2, 10), span(2, 8))],
+        "late": [(span(2, 14), span(2, 12))],
+        "endless": [(rng.choice([0, span(2, 10)]), math.inf)],
+    }[rng.choice(shapes)]
+    members = MEMBERS if everyone or rng.random() < 0.7 else (rng.choice(MEMBERS),)
+    hangs = hangs and rng.random() < 0.5
+    return [
+        Outage(anchor=anchor, number=number, delay=delay, length=length, members=members, hangs=hangs)
+        for delay, length in spans
+    ]
+
+
+def _objectives(rng: Random, span: Any, steps: list[dict[str, Any]]) -> list[dict[str, Any]]:
+    names = [name for name in ("a", "b") if f'"id": "{name}"' in json.dumps(steps)]
+    objectives = []
+    for number in range(rng.choice([1, 1, 2])):
+        form = rng.choice(["converge", "converge", "recover", "recover", "stay"])
+        objective: dict[str, Any] = {form: "ok", "id": f"objective-{number}"}
+        if form == "stay":
+            objective["during"] = rng.choice(["hold", "hold", "hold", "hold", "inject", "revert", "settle", "baseline"])
+            objective["allowed"] = rng.choice([0, 0, 0.1, 0.3, 0.6])
+            objective |= rng.choice([{}, {"tolerate": 0}, {"tolerate": span(1, 3)}, {"tolerate": span(3, 10)}])
+        else:
+            objective["within"] = span(3, 14)
+            objective["settle"] = rng.choice([0, span(0.3, 2), span(2, 6)])
+            objective["flaps"] = rng.choice(["counted", "counted", "allowed"])
+            objective["disturbance"] = rng.choice(["required", "optional"])
+            objective |= rng.choice([{}, {}, {}, {"onset_within": span(3, 18)}])
+            objective |= rng.choice([{}, {"after": rng.choice(names)}])
+        objectives.append(objective)
+    return objectives

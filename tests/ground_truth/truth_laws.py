@@ -1,0 +1,107 @@
+"""Compare the verdicts of a finished run with the oracle, whether the run was virtual or real."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from itertools import pairwise
+from typing import Any
+
+from truth_cases import Case
+from truth_oracle import Expected, Injection, Span, Truth, expected, merged
+
+LEAST_DECIDED = 0.99
+
+
+@dataclass(frozen=True, kw_only=True)
+class Result:
+    """The verdict of a run, as in ``verdict.json``, and what really happened."""
+
+    case: Case
+    verdict: Mapping[str, Any]
+    truth: Truth | None
+
+    @property
+    def expectations(self) -> dict[str, Expected]:
+        objectives = self.case.objectives
+        return {one["id"]: expected(one, objectives, self.truth) if self.truth else Expected(None) for one in objectives}
+
+    def finding(self, name: str) -> Mapping[str, Any]:
+        return next((one for one in self.verdict["findings"] if one["id"] == name), {"verdict": "missing", "sentence": ""})
+
+
+def truth_of(
+    case: Case, *, outages: Iterable[Span], injections: Sequence[Injection], journal: Sequence[Mapping[str, Any]], slack: float
+) -> Truth | None:
+    """None for a run that was aborted. The journal supplies only the times of the phases, which the engine defines."""
+    entered = [(line["t"] / 1e9, line["event"]["phase"]) for line in journal if line["event"]["kind"] == "phase.entered"]
+    if journal[-1]["event"].get("outcome") != "completed":
+        return None
+    phases: dict[str, Sequence[Span]] = {}
+    for (start, phase), (end, _) in pairwise([*entered, (journal[-1]["t"] / 1e9, "")]):
+        phases[phase] = merged([*(() if phase == "baseline" else phases.get(phase, ())), (start, end)])
+    held = merged((one.at, one.undo) for one in injections)
+    if any(step.get("fault") == "rolling-restart" for step in case.steps):  # one fault, from the first member to the last
+        held = ((injections[0].at, injections[-1].undo),)
+        phases["inject"] = merged([*phases["inject"], *held])
+    waits = phases.get("hold", ())
+    in_force = merged((max(start, since), min(end, until)) for start, end in waits for since, until in held)
+    phases["hold"] = [span for span in in_force if span[1] - span[0] > slack] or waits
+    return Truth(
+        outages=merged(outages),
+        injections=tuple(injections),
+        phases=phases,
+        watched_until=max(start for start, phase in entered if phase == "verify"),
+        ended=max((start for start, phase in entered if phase == "teardown"), default=journal[-1]["t"] / 1e9),
+        interval=case.interval,
+        period=case.period,
+        slack=slack,
+        injecting=case.stop_time,
+        counter=case.counter,
+    )
+
+
+@dataclass
+class Tally:
+    """``wrong`` breaks the first or second law. ``undecided`` counts against the third."""
+
+    counts: Counter[str] = field(default_factory=Counter)
+    wrong: list[str] = field(default_factory=list)
+    undecided: list[str] = field(default_factory=list)
+
+    @property
+    def decided(self) -> float:
+        """The share of clear runs with a healthy instrument that got a verdict."""
+        return 1 - len(self.undecided) / max(1, self.counts["clear"])
+
+    def add(self, result: Result) -> None:
+        """The first law, for each objective and for the run, and the third law."""
+        case, verdict, expectations = result.case, result.verdict["verdict"], result.expectations
+        truths = [one.passes for one in expectations.values()]
+        self.counts.update(["runs", f"verdict {verdict}", *["in scope"] * (None not in truths)])
+        for name, expectation in expectations.items():
+            found = result.finding(name)
+            if (found["verdict"], expectation.passes) in {("pass", False), ("fail", True)}:
+                self.wrong.append(f"seed {case.seed}: false {found['verdict']} of {name}: {found['sentence']}")
+        if verdict == "fail" and all(result.finding(name)["verdict"] != "fail" for name in expectations):
+            self.wrong.append(f"seed {case.seed}: the run failed although no objective did")
+        if not case.troubles and all(one.clear for one in expectations.values()):
+            self.counts["clear"] += 1
+            if verdict not in {"pass", "fail"}:
+                reasons = [one["sentence"] for one in result.verdict["findings"] if one["verdict"] == verdict]
+                self.undecided.append(f"seed {case.seed}: {verdict}: {reasons[0]}")
+
+    def add_improved(self, passed: Result, improved: Result) -> None:
+        """The second law. It applies where both runs can be sampled and their faults came at the same times."""
+        if passed.truth is None or improved.truth is None or passed.truth.injections != improved.truth.injections:
+            return
+        if any(one.passes is None for result in (passed, improved) for one in result.expectations.values()):
+            return
+        self.counts["improved"] += 1
+        if improved.verdict["verdict"] == "fail":
+            self.wrong.append(f"seed {passed.case.seed}: a system that is never worse fails")
+
+    def __str__(self) -> str:
+        counts = ", ".join(f"{name}: {count}" for name, count in sorted(self.counts.items()))
+        return "\n".join([*self.wrong, *self.undecided, f"{counts}, wrong: {len(self.wrong)}, decided: {self.decided:.2%}"])

@@ -1,0 +1,220 @@
+"""The right verdict of an objective, computed from the true timeline of a run.
+
+This module imports nothing from the product. It restates the rules of ``docs/measuring.md`` for continuous time, without
+samples. All times are seconds on one clock.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from itertools import pairwise
+from typing import Any
+
+Span = tuple[float, float]
+Objective = Mapping[str, Any]
+"""An objective with the keys of the scenario file. Durations are seconds, and ``allowed`` is a fraction."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Injection:
+    """``recovery_from`` is when the undo acted, or when the new process started. ``undo`` is when the undo began."""
+
+    step: str
+    at: float
+    undo: float
+    recovery_from: float
+
+
+@dataclass(frozen=True, kw_only=True)
+class Truth:
+    """What really happened to one indicator.
+
+    ``watched_until`` is the end of the settle phase, and ``ended`` the end of all sampling. ``period`` is the sampling interval
+    plus the time that one sample takes. ``slack`` is how uncertain the time of an injection or undo is,
+    and ``injecting`` how long an injection takes.
+    """
+
+    outages: tuple[Span, ...]
+    injections: tuple[Injection, ...]
+    phases: Mapping[str, Sequence[Span]]
+    watched_until: float
+    ended: float
+    interval: float
+    period: float
+    slack: float
+    injecting: float
+    counter: bool
+
+
+@dataclass(frozen=True)
+class Expected:
+    """``passes`` is None where sampling cannot tell. ``clear`` means that a healthy instrument must reach a verdict."""
+
+    passes: bool | None
+    clear: bool = False
+
+
+def expected(objective: Objective, others: Sequence[Objective], truth: Truth) -> Expected:
+    """``others`` are all objectives of the scenario, which share one indicator."""
+    if not _can_be_sampled(truth):
+        return Expected(None)
+    if "stay" in objective:
+        return _stay(objective, truth)
+    near, far = truth.slack, truth.slack + 2 * truth.period + truth.injecting * ("converge" in objective)
+    verdicts = {_in_time(objective, others, truth, margin) for margin in (-near, near)}
+    if len(verdicts) > 1:
+        return Expected(None)
+    passes = verdicts.pop()
+    robust = all(_in_time(objective, others, truth, margin) == passes for margin in (-far, far))
+    return Expected(passes, robust and _visible(objective, others, truth))
+
+
+def merged(spans: Iterable[Span]) -> tuple[Span, ...]:
+    """The union of spans, in order."""
+    union: list[Span] = []
+    for start, end in sorted(span for span in spans if span[1] > span[0]):
+        if union and start <= union[-1][1]:
+            union[-1] = (union[-1][0], max(union[-1][1], end))
+        else:
+            union.append((start, end))
+    return tuple(union)
+
+
+def overlap(spans: Iterable[Span], others: Sequence[Span]) -> float:
+    return sum(max(0.0, min(end, until) - max(start, since)) for start, end in spans for since, until in others)
+
+
+def _can_be_sampled(truth: Truth) -> bool:
+    """Every good or bad stretch lasts two periods, and none begins so close to the end of a window that it is not seen."""
+    least = 2 * truth.period
+    changes = [instant for outage in truth.outages for instant in outage if instant < truth.ended]
+    if any(later - earlier < least for earlier, later in pairwise(changes)):
+        return False
+    if any(instant > truth.watched_until - least for instant in changes):
+        return False
+    acts = [instant for one in truth.injections for instant in (one.at, one.undo)]
+    return not any(act - least < start < act - truth.slack for start, _ in truth.outages for act in acts)
+
+
+def _bad_before(truth: Truth, instant: float) -> bool:
+    return any(start < instant - truth.slack - 1e-6 and instant < end for start, end in truth.outages)
+
+
+def _measured_from(objective: Objective, others: Sequence[Objective], truth: Truth) -> list[Injection]:
+    """The injections that an objective judges."""
+    injections = truth.injections
+    if "recover" in objective:
+        step = objective.get("after") or max(injections, key=lambda one: one.undo).step
+        *earlier, last = sorted((one for one in injections if one.step == step), key=lambda one: one.undo)
+        return [one for one in earlier if any(one.undo <= later.at <= last.undo for later in injections if later != one)] + [
+            last
+        ]
+    own = objective.get("after", injections[0].step)
+    named = {other["after"] for other in others if "after" in other}
+    owners = {other.get("after", injections[0].step) for other in others if "converge" in other}
+    judged, owner = [], None
+    for one in injections:
+        owner = one.step if one.step in owners else owner
+        if one.step == own or (owner == own and one.step not in named):
+            judged.append(one)
+    return judged
+
+
+def _windows(objective: Objective, others: Sequence[Objective], truth: Truth) -> Iterator[tuple[float, float, float, bool]]:
+    """For each judged injection: its time, when the clock starts, when its window ends, and whether a later act ended it."""
+    watch = max(objective["within"], objective.get("onset_within", 0)) + objective["settle"]
+    judged = {one for other in others if "stay" not in other for one in _measured_from(other, others, truth)}
+    own = _measured_from(objective, others, truth)
+    for one in own:
+        origin = one.recovery_from if "recover" in objective else one.at
+        later = [other for other in truth.injections if other.at > origin]
+        if "recover" in objective and one != own[-1]:
+            yield one.at, origin, later[0].at, True
+            continue
+        ends = [other.at for other in later if other in judged and not _bad_before(truth, other.at)]
+        end = min(ends, default=max(truth.watched_until, origin + watch))
+        if ends or not _bad_before(truth, end):  # other acts end the window only if the system recovers from them
+            acts = [other.at for other in later] + [other.undo for other in truth.injections if other.undo >= origin + watch]
+            ends += [act for act in acts if act < end and not _bad_before(truth, act)]
+        yield one.at, origin, min(ends, default=end), bool(ends)
+
+
+def _in_time(objective: Objective, others: Sequence[Objective], truth: Truth, margin: float) -> bool:
+    """Whether every judged recovery meets the objective, made easier by ``margin``."""
+    for _, origin, end, cut in _windows(objective, others, truth):
+        outages = [(start, min(stop, end)) for start, stop in truth.outages if start < end - cut * (truth.slack + 1e-6)]
+        recovered = max([origin, *(stop for _, stop in outages)])
+        if objective["flaps"] == "allowed":
+            recovered = origin
+            for start, stop in outages:
+                needed = max(
+                    recovered + objective["settle"], origin + max(objective.get("onset_within", 0), 2 * truth.interval)
+                )
+                if start > recovered and start >= needed - margin:
+                    break
+                recovered = max(recovered, stop)
+        if recovered - origin > objective["within"] + margin:
+            return False
+    return True
+
+
+def _visible(objective: Objective, others: Sequence[Objective], truth: Truth) -> bool:
+    """Whether the faults disturbed the indicator as the objective requires, and left time to sample it in between."""
+    least = 2 * truth.period + truth.slack
+    acts = sorted(instant for one in truth.injections for instant in (one.at, one.undo))
+    if any(abs(stop - act) < least for _, stop in truth.outages for act in acts if stop < act + truth.period):
+        return False
+    if any(later.at - one.recovery_from < least for one, later in pairwise(truth.injections) if later.at > one.undo):
+        return False
+    if any(later.at - one.at < least for one, later in pairwise(truth.injections)):
+        return False
+    if objective["disturbance"] == "optional":
+        return True
+    for since, origin, end, _ in _windows(objective, others, truth):
+        starts = [start for start, stop in truth.outages if stop > since + least and start < end - least]
+        if objective["flaps"] == "allowed":  # the disturbance must come before the first good stretch that counts
+            needed = origin + max(objective["settle"], objective.get("onset_within", 0), 2 * truth.interval)
+            if not starts or (starts[0] > origin and starts[0] > needed - least):
+                return False
+        elif starts:
+            return True
+    return objective["flaps"] == "allowed"
+
+
+def _stay(objective: Objective, truth: Truth) -> Expected:
+    spans = truth.phases.get(objective["during"], ())
+    length, least = sum(end - start for start, end in spans), 2 * truth.period
+    parts = [overlap([outage], [span]) for outage in truth.outages for span in spans]
+    if not spans or any(0 < part < least for part in parts):
+        return Expected(None)
+    # By default two samples are tolerated, and an increase of a counter marks the whole time between two samples.
+    lenient = objective.get("tolerate", 0 if truth.counter else 2 * truth.interval + truth.period)
+    strict = objective.get("tolerate", 0 if truth.counter else 2 * truth.interval)
+
+    def passes(tolerated: float, margin: float) -> bool:
+        outages = [(start - margin, end + margin) for start, end in truth.outages if overlap([(start, end)], spans)]
+        counted = merged(outage for outage in outages if outage[1] - outage[0] > tolerated)
+        return overlap(counted, spans) <= objective["allowed"] * length
+
+    near = truth.slack + truth.counter * truth.period
+    if (verdict := passes(strict, near)) != passes(lenient, -truth.slack):
+        return Expected(None)
+    far = near + truth.period
+    borders = [border for span in spans for border in span]
+    apart = all(abs(instant - border) > far for outage in truth.outages for instant in outage for border in borders)
+    long_enough = min(end - start for start, end in spans) >= least + far
+    robust = passes(strict, far) == passes(lenient, -far) == verdict
+    return Expected(verdict, robust and long_enough and (apart or not verdict))
+
+
+def fewer_than(need: int, spans_by_member: Iterable[Sequence[Span]]) -> tuple[Span, ...]:
+    """When fewer than ``need`` members were working, given when each of them was not."""
+    members = [merged(spans) for spans in spans_by_member]
+    instants = sorted({-math.inf, math.inf, *(instant for spans in members for span in spans for instant in span)})
+    return merged(
+        (start, end)
+        for start, end in pairwise(instants)
+        if sum(not any(since <= start < until for since, until in spans) for spans in members) < need
+    )

@@ -1,0 +1,167 @@
+"""Run ground-truth cases with the real command on real members, and stall the runner with SIGSTOP.
+
+python tests/ground_truth/truth_real.py 0 40     checks a range of seeds on local processes
+
+To test another kind of environment, pass ``run_case`` a function that describes it. Its members must be called as in
+``truth_cases.MEMBERS``, have a port called ``http``, and run ``truth_member.py`` with the shared directory mounted.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import math
+import os
+import signal
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Callable, Mapping, Sequence
+from itertools import pairwise
+from pathlib import Path
+from typing import Any
+
+from truth_cases import MEMBERS, NEEDS, URL, Case, case_of
+from truth_laws import Result, Tally, truth_of
+from truth_oracle import Injection, Span, fewer_than, merged
+
+MEMBER_PROGRAM = Path(__file__).with_name("truth_member.py")
+_SLACK = 0.12
+_SILENT_S = 0.15
+"""A member without a heartbeat for this long was down or frozen."""
+_REJECTED = 4
+
+Describe = Callable[[Path], Mapping[str, Any]]
+"""From the shared directory to the keys of an environment file that depend on its kind."""
+
+
+def local_processes(shared: Path) -> dict[str, Any]:
+    arguments = ["${member.name}", "${member.host}", "${member.port.http}", str(shared)]
+    return {
+        "kind": "process",
+        "members": {"count": len(MEMBERS), "name": "node-${index}"},
+        "ports": ["http"],
+        "command": [sys.executable, "-I", "-S", str(MEMBER_PROGRAM), *arguments],
+    }
+
+
+class _Director:
+    """Follows the journal. It starts the outages that each injection and undo causes, and stops and continues the runner."""
+
+    def __init__(self, case: Case, shared: Path, journal: Path) -> None:
+        self._case, self._shared, self._journal = case, shared, journal
+        self.lines: list[dict[str, Any]] = []
+        self.outages: list[dict[str, Any]] = []
+        self._nodes: list[str] = []
+        self._stalls: list[Span] = []
+        self._stopped = False
+        self._write_script()
+
+    def step(self) -> None:
+        with contextlib.suppress(FileNotFoundError):
+            for text in self._journal.read_bytes().split(b"\n")[len(self.lines) : -1]:
+                self.lines.append(json.loads(text))
+                self._react(self.lines[-1]["event"])
+        if self._stopped != any(start <= time.monotonic() < end for start, end in self._stalls):
+            self._stopped = not self._stopped
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(self.lines[0]["event"]["pid"], signal.SIGSTOP if self._stopped else signal.SIGCONT)
+
+    def _react(self, event: Mapping[str, Any]) -> None:
+        now = time.monotonic()
+        if event["kind"] == "fault.intended":
+            self._nodes.append(event["node"])
+            self._stalls = self._stalls or [span for trouble in self._case.troubles for span in self._stalls_of(trouble, now)]
+        if anchor := {"fault.intended": "injection", "revert.intended": "undo"}.get(event["kind"]):
+            for one in self._case.outages:
+                if (one.anchor, one.number) == (anchor, self._nodes.index(event["node"])):
+                    start = now + one.delay
+                    self.outages.append({"members": one.members, "hangs": one.hangs, "start": start, "end": start + one.length})
+            self._write_script()
+
+    def _stalls_of(self, trouble: Any, now: float) -> list[Span]:
+        start = now + trouble.delay
+        if trouble.kind == "stall":
+            return [(start, start + trouble.length)]
+        spacing = self._case.interval * math.ceil(1.1 * trouble.size / self._case.interval)
+        starts = (start + number * spacing for number in range(math.ceil(trouble.length / spacing)))
+        return [(one, one + trouble.size) for one in starts]
+
+    def _write_script(self) -> None:
+        (self._shared / "script.new").write_text(json.dumps({"boot_time": self._case.boot_time, "outages": self.outages}))
+        (self._shared / "script.new").replace(self._shared / "script.json")
+
+
+def run_case(
+    case: Case, folder: Path, describe: Describe = local_processes, *, env: Mapping[str, str] = os.environ
+) -> Result | None:
+    """None where lint rejects the scenario."""
+    shared, run = folder / "shared", folder / "results" / "runs" / "case" / "001"
+    shared.mkdir()
+    common = {
+        "version": 1,
+        "name": "true-system",
+        "ready": {"tcp": {"address": "${member.host}:${member.port.http}"}, "within": "60s"},
+        "metrics": {"url": f"{URL}/metrics", "every": f"{round(case.interval * 1000)}ms"},
+    }
+    (folder / "system.yaml").write_text(json.dumps(common | describe(shared)))
+    (folder / "chaos-scenarios.yaml").write_text(case.scenario_file("system.yaml"))
+    director = _Director(case, shared, run / "journal.jsonl")
+    command = [sys.executable, "-m", "meshkit_chaos", "run", "--out", "results", "--seed", str(case.seed)]
+    variables = {**env, "MESHKIT_CHAOS_STATE": str(folder / "state"), "MESHKIT_CHAOS_MACHINE": "ignored"}
+    with (
+        (folder / "output").open("w") as output,
+        subprocess.Popen(command, cwd=folder, env=variables, stdout=output, stderr=output) as process,
+    ):
+        try:
+            while process.poll() is None:
+                director.step()
+                time.sleep(0.005)
+        finally:
+            process.kill()
+    if process.returncode == _REJECTED and "MC10" in (folder / "output").read_text():
+        return None
+    assert process.returncode in {0, 1, 2}, (folder / "output").read_text()
+    director.step()
+    logs = {name: [line.split() for line in (shared / f"{name}.log").read_text().splitlines()] for name in MEMBERS}
+    outages, injections = _outages(case, director.outages, logs), _injections(director.lines, logs)
+    truth = truth_of(case, outages=outages, injections=injections, journal=director.lines, slack=_SLACK)
+    return Result(case=case, verdict=json.loads((run / "verdict.json").read_text()), truth=truth)
+
+
+def _outages(case: Case, scripted: Sequence[Mapping[str, Any]], logs: Mapping[str, list[list[str]]]) -> tuple[Span, ...]:
+    """When the indicator was truly bad, from the script and from the members' own heartbeats."""
+    if case.counter:
+        return merged((one["start"], one["end"]) for one in scripted)
+    not_working = []
+    for name, lines in logs.items():
+        beats = [float(instant) for word, instant in lines if word == "alive"]
+        silences = [(earlier, later) for earlier, later in pairwise(beats) if later - earlier > _SILENT_S]
+        not_working.append([*silences, *((one["start"], one["end"]) for one in scripted if name in one["members"])])
+    return fewer_than(NEEDS[case.need], not_working)
+
+
+def _injections(journal: Sequence[Mapping[str, Any]], logs: Mapping[str, list[list[str]]]) -> list[Injection]:
+    """A fault that ends a process is undone when the member's own log says that it started again."""
+    undos = {line["event"]["node"]: line["t"] / 1e9 for line in journal if line["event"]["kind"] == "revert.intended"}
+    injections = []
+    for line in journal:
+        event, at = line["event"], line["t"] / 1e9
+        if event["kind"] == "fault.intended" and (undo := undos.get(event["node"])) is not None:
+            starts = [
+                float(instant) for word, instant in logs[event["members"][0]] if word == "started" and float(instant) > at
+            ]
+            recovery_from = starts[0] if starts and event["fault"] != "pause" else undo
+            injections.append(Injection(step=event["node"].partition(".")[0], at=at, undo=undo, recovery_from=recovery_from))
+    return injections
+
+
+if __name__ == "__main__":
+    tally = Tally()
+    for seed in range(*map(int, sys.argv[1:])):
+        with tempfile.TemporaryDirectory() as temporary:
+            if (result := run_case(case_of(seed, real=True), Path(temporary))) is not None:
+                tally.add(result)
+    sys.stdout.write(f"{tally}\n")
+    sys.exit(bool(tally.wrong))

@@ -1,0 +1,146 @@
+"""Run ground-truth cases in virtual time.
+
+python tests/ground_truth/truth_virtual.py 0 20000     checks a range of seeds
+python tests/ground_truth/truth_virtual.py 1234        explains one seed
+"""
+
+from __future__ import annotations
+
+import json
+import sys
+import tempfile
+from collections.abc import Iterable
+from functools import cache
+from pathlib import Path
+from pprint import pformat
+
+from truth_cases import MEMBERS, URL, Case, case_of
+from truth_laws import LEAST_DECIDED, Result, Tally, truth_of
+from truth_prometheus import TrueConnection, TruePrometheus
+from truth_system import LEVER_TIME, TrueSystem
+
+from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_virtually
+from meshkit_chaos.journal.reading import read_record
+from meshkit_chaos.judge.judge import judge
+from meshkit_chaos.measure.sampler import Sampler
+from meshkit_chaos.plan import Plan, capabilities_of, make_plan
+from meshkit_chaos.run.runner import Order, run_once
+from meshkit_chaos.scenario.environment import EnvironmentDescription
+from meshkit_chaos.scenario.load import load_environment, load_scenarios
+from meshkit_chaos.slo import Duration
+from meshkit_chaos.slo.codec import builtins
+
+_MEMORY = "/dev/shm" if Path("/dev/shm").is_dir() else None  # a run syncs its journal a dozen times
+
+
+@cache
+def _environment(source: str, interval: float) -> EnvironmentDescription:
+    every = f"{round(interval * 1000)}ms"
+    prometheus = {"url": "http://prometheus.invalid", "every": every, "member_value": "${member.name}"}
+    document = {
+        "version": 1,
+        "name": "true-system",
+        "kind": "process",
+        "members": {"count": len(MEMBERS), "name": "node-${index}"},
+        "ports": ["http"],
+        "command": ["never-started"],
+        "ready": {"http": {"url": f"{URL}/health"}, "within": "10m"},
+        "metrics": {"prometheus": prometheus} if source == "prometheus" else {"url": f"{URL}/metrics", "every": every},
+    }
+    loaded = load_environment(json.dumps(document).encode(), path="system.yaml")
+    assert loaded.value is not None, loaded.problems
+    return loaded.value
+
+
+def plan_of(case: Case) -> Plan | None:
+    """None where lint rejects the scenario, as it does with objectives that cannot fail."""
+    environment = _environment(case.source, case.interval)
+    text = case.scenario_file("system.yaml").replace('"timeout": "3600000ms"', '"timeout": "1h", "rollback": {"within": "10m"}')
+    loaded = load_scenarios(text.encode(), path="case.yaml", environment=environment)
+    if loaded.value is None:
+        assert {problem.rule for problem in loaded.problems if problem.severity == "error"} <= {"MC105", "MC108"}, (
+            loaded.problems
+        )
+        return None
+    return make_plan(loaded.value.scenarios[0], environment, capabilities_of(environment), seed=case.seed)
+
+
+def run_case(case: Case, plan: Plan) -> Result:
+    loop = VirtualTimeLoop()
+    clock, system = VirtualClock(loop), TrueSystem(case, loop)
+    metrics = plan.environment.metrics
+    prometheus = metrics.external and TrueConnection(
+        external=metrics.external,
+        values={name: name for name in MEMBERS},
+        folder=Path(),
+        clock=clock,
+        server=TruePrometheus(system, clock),
+    )
+
+    def make_sampler() -> Sampler:
+        return Sampler(
+            indicators=plan.scenario.indicators,
+            members=MEMBERS,
+            targets=system.scrape_targets(),
+            every=plan.round_every,
+            timeout=Duration.of_seconds(case.timeout),
+            check=system.check,
+            clock=clock,
+            client=system.client(),
+            external=prometheus,
+        )
+
+    with tempfile.TemporaryDirectory(dir=_MEMORY) as temporary:
+        order = Order(
+            run=system.marker,
+            plan=plan,
+            folder=Path(temporary) / "run",
+            environment=system,
+            deployed=True,
+            environment_id="true-system",
+            environment_folder="environment",
+            environment_class="virtual",
+            subject={},
+            repeat=1,
+            make_sampler=make_sampler,
+            readers=(system.read,),
+            watched=False,
+            flush_every_s=3600,
+        )
+        run_virtually(loop, run_once(order, clock))
+        verdict = builtins(judge(read_record(order.folder)))
+        journal = [json.loads(line) for line in (order.folder / "journal.jsonl").read_bytes().splitlines()]
+    truth = truth_of(case, outages=system.outages, injections=system.injections, journal=journal, slack=LEVER_TIME)
+    return Result(case=case, verdict=verdict, truth=truth)
+
+
+def check_seeds(seeds: Iterable[int]) -> Tally:
+    """Run each case, and each case that passes again with an improved system."""
+    tally = Tally()
+    for case in map(case_of, seeds):
+        if (plan := plan_of(case)) is None:
+            continue
+        tally.add(result := run_case(case, plan))
+        if result.verdict["verdict"] == "pass" and (better := case.improved()) != case:
+            tally.add(improved := run_case(better, plan))
+            tally.add_improved(result, improved)
+    return tally
+
+
+def _explain(seed: int) -> str:
+    lines = []
+    for case in (case_of(seed), case_of(seed).improved()):
+        result = run_case(case, plan_of(case))
+        lines += [pformat(case, width=160), pformat(result.truth, width=160)]
+        lines += [f"{expected}\n{result.finding(name)}" for name, expected in result.expectations.items()]
+    return "\n".join(lines)
+
+
+if __name__ == "__main__":
+    numbers = [int(word) for word in sys.argv[1:]]
+    if len(numbers) == 1:
+        sys.stdout.write(_explain(*numbers) + "\n")
+    else:
+        found = check_seeds(range(*numbers))
+        sys.stdout.write(f"{found}\n")
+        sys.exit(bool(found.wrong) or found.decided < LEAST_DECIDED)
