@@ -147,6 +147,8 @@ def _steady(event: ev.SteadyStateChecked) -> NarrativeLine:
 
 
 def _missing(event: ev.MetricMissing) -> str:
+    if event.matcher:
+        return event.matcher
     if event.others:
         return f"no member exports {event.metric}: {event.others}"
     return f"there is no metric {event.metric}" + (f"; near names: {', '.join(event.near)}" if event.near else "")
