@@ -5,6 +5,9 @@ OUT    ?= chaos-results/demo-$(shell date +%Y%m%d-%H%M%S)
 WORKERS ?= 2
 # tests of the lab wait for real meshes more than they compute
 SLOW_WORKERS ?= 4
+# what `ci` runs of the slow suites: see tests/ci_selection.py and tests/thoroughness.py
+CHOSEN ?= not nightly
+EXAMPLES ?= sample
 BIN := $(VENV)/bin
 # most of what the tools bring is never imported, and the rest is compiled when it is
 INSTALL := $(BIN)/python -m pip install -q --disable-pip-version-check --no-compile --no-deps
@@ -15,7 +18,7 @@ BY_FILE := -n $(WORKERS) --dist loadfile --no-loadscope-reorder
 # images of containers often forbid it; every process of the tests would then compile all that it imports
 export PYTHONDONTWRITEBYTECODE :=
 
-.PHONY: demo test ci quick lab rest punctual check bench docs lock clean
+.PHONY: demo test ci nightly quick lab rest punctual check bench docs lock clean
 .DELETE_ON_ERROR:
 
 demo: $(VENV)/.lab  ## Break a small real mesh and look at the report.
@@ -23,21 +26,24 @@ demo: $(VENV)/.lab  ## Break a small real mesh and look at the report.
 
 test: check quick  ## Everything that is fast, and every rule of the house.
 
-ci: $(VENV)/.ci check  ## The slow proofs too.
+ci: $(VENV)/.ci check  ## Also a sample of each slow suite.
 	$(MAKE) --jobs 2 --keep-going lab rest
 	$(MAKE) punctual
+
+nightly:  ## Every slow test, and every example of the property tests. It takes hours.
+	$(MAKE) ci CHOSEN="(nightly or not nightly)" EXAMPLES=all
 
 quick: $(VENV)/.dev  ## The fast tests alone.
 	$(BIN)/python -m pytest $(BY_FILE) -m "not slow"
 
 lab: $(VENV)/.ci  ## The half of `ci` that waits for real meshes.
-	MESHKIT_CHAOS_THOROUGH=1 $(PYTEST) -n $(SLOW_WORKERS) --dist worksteal -m "lab and not punctual"
+	MESHKIT_CHAOS_THOROUGH=$(EXAMPLES) $(PYTEST) -n $(SLOW_WORKERS) --dist worksteal -m "lab and not punctual and $(CHOSEN)"
 
 rest: $(VENV)/.ci  ## The half that computes meanwhile, and gives way to it.
-	MESHKIT_CHAOS_THOROUGH=1 nice -n 5 $(PYTEST) $(BY_FILE) -m "not lab"
+	MESHKIT_CHAOS_THOROUGH=$(EXAMPLES) nice -n 5 $(PYTEST) $(BY_FILE) -m "not lab and $(CHOSEN)"
 
 punctual: $(VENV)/.ci  ## The few proofs that need an idle machine.
-	MESHKIT_CHAOS_THOROUGH=1 $(PYTEST) -n 2 --dist worksteal -m punctual
+	MESHKIT_CHAOS_THOROUGH=$(EXAMPLES) $(PYTEST) -n 2 --dist worksteal -m "punctual and $(CHOSEN)"
 
 check: $(VENV)/.dev  ## Formatting, lint, types, import contract.
 	$(BIN)/ruff format --check .

@@ -12,6 +12,7 @@ import pytest
 from hypothesis import settings
 from hypothesis.internal.conjecture import providers
 
+import ci_selection
 from meshkit_chaos.cli import collect_rarely
 from thoroughness import examples, thorough
 
@@ -36,6 +37,12 @@ def pytest_make_collect_report(collector: pytest.Collector) -> Generator[None, o
     with collector.path.open("rb") as file:
         fcntl.flock(file, fcntl.LOCK_EX)
         return (yield)
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    """Before ``-m`` selects by the markers."""
+    ci_selection.mark(items)
 
 
 @pytest.hookimpl(wrapper=True)

@@ -1,4 +1,7 @@
-"""How often a law is tried: with a few examples in `make test`, with all in `make ci`. The examples are the same each time."""
+"""How many examples a property test tries: a tenth in `make test`, a quarter in `make ci`, and all in `make nightly`.
+
+The examples are the same each time.
+"""
 
 from __future__ import annotations
 
@@ -7,7 +10,7 @@ from collections.abc import Iterable
 from typing import Final, TypeVar
 
 THOROUGH: Final = "MESHKIT_CHAOS_THOROUGH"
-_ONE_IN: Final = 10
+"""Set it to ``sample`` for CI's share, and to anything else for all examples."""
 _LEAST: Final = 3
 
 
@@ -16,12 +19,13 @@ T = TypeVar("T")
 
 def thorough() -> bool:
     """Whether every example is to be tried."""
-    return bool(os.environ.get(THOROUGH))
+    return os.environ.get(THOROUGH, "") not in {"", "sample"}
 
 
 def examples(all_of_them: int) -> int:
     """The examples of a law that has so many."""
-    return all_of_them if thorough() else min(all_of_them, max(_LEAST, all_of_them // _ONE_IN))
+    one_in = 1 if thorough() else 4 if os.environ.get(THOROUGH) else 10
+    return min(all_of_them, max(_LEAST, all_of_them // one_in))
 
 
 def some(cases: Iterable[T]) -> list[T]:

@@ -9,9 +9,7 @@ import pytest
 from truth_laws import LEAST_DECIDED
 from truth_virtual import check_seeds
 
-from thoroughness import examples
-
-IN_CI, IN_ALL, AT_A_TIME = 400, 20_000, 200
+QUICK, IN_CI, IN_ALL, AT_A_TIME = 30, 400, 20_000, 200
 ONCE_WRONG = (15, 533)
 """Seeds that have found a bug."""
 
@@ -22,7 +20,8 @@ def batches(start: int, stop: int, *marks: pytest.MarkDecorator) -> list[object]
 
 
 @pytest.mark.parametrize(
-    "seeds", [*batches(0, examples(IN_CI)), *batches(IN_CI, IN_ALL, pytest.mark.slow, pytest.mark.nightly)]
+    "seeds",
+    [*batches(0, QUICK), *batches(QUICK, IN_CI, pytest.mark.slow), *batches(IN_CI, IN_ALL, pytest.mark.nightly)],
 )
 def test_verdicts_match_the_truth(seeds: range) -> None:
     """No verdict is wrong, a better system does not fail, and clear cases are decided."""

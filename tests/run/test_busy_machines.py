@@ -9,7 +9,7 @@ from types import ModuleType
 
 import pytest
 
-from thoroughness import examples, thorough
+from thoroughness import examples
 
 ROOT = Path(__file__).parents[2]
 
@@ -40,7 +40,7 @@ def test_a_slow_mesh_never_passes_on_a_busy_machine(study: ModuleType) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.skipif(not thorough(), reason="250 runs are for `make ci`")
+@pytest.mark.nightly
 def test_the_page_is_what_was_generated(study: ModuleType) -> None:
     """The table in the docs is that of today's code, whole."""
     runs, ill = study.healthy(range(study.RUNS)), study.sick(range(study.SICK))

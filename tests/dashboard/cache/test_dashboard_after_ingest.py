@@ -215,7 +215,7 @@ STORY = (
 def test_every_page_follows_a_story_in_either_database(location: str, tmp_path: Path) -> None:
     """New, late, on another branch, grown, marked, taken back, pruned, pruned that was never there, and brought again.
 
-    The pages are dear: all of them are compared after each act in `make ci`, else at the end.
+    The pages are dear: all of them are compared after each act in `make nightly`, else at the end.
     """
     with world(location, tmp_path) as held:
         for act in STORY:

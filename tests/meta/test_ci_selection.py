@@ -1,0 +1,20 @@
+"""The tables that choose what CI runs and retries name tests that exist."""
+
+from __future__ import annotations
+
+import pytest
+
+from ci_selection import SAMPLES, TESTS, TIMED
+
+
+@pytest.mark.parametrize("name", SAMPLES)
+def test_a_sampled_test_exists(name: str) -> None:
+    """After a rename, CI would silently run the whole matrix again."""
+    file, _, function = name.partition("::")
+    assert f"def {function}(" in (TESTS / file).read_text(encoding="utf-8")
+
+
+@pytest.mark.parametrize("beginning", TIMED)
+def test_a_timed_path_exists(beginning: str) -> None:
+    """After a rename, a test that times real processes would lose its retry."""
+    assert any(TESTS.glob(f"{beginning}*"))
