@@ -162,11 +162,11 @@ took_seconds_count{zone="a,b"} 3 1.7e9
 
 
 def test_reads_openmetrics() -> None:
-    """Seconds, units and exemplars are of this dialect alone; the oldest instant is known in milliseconds."""
+    """Seconds, units and exemplars are of this dialect alone; timestamps are returned in milliseconds."""
     parsed = parse(f"{OPEN}# EOF\n".encode(), ALL, openmetrics=True)
     assert parsed.problems == ()
     assert [value for _, value in parsed.samples] == [3.0, 3.0]
-    assert parsed.oldest == 1_700_000_000_000
+    assert min(parsed.instants.values()) == 1_700_000_000_000
     assert parse(OPEN.encode(), ALL).problems
 
 

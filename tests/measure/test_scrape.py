@@ -181,20 +181,6 @@ def test_members_fail_one_by_one() -> None:
         assert round_.failed["twice"].endswith("(and 1 more)")
 
 
-def test_a_round_begins_when_its_oldest_sample_was_taken() -> None:
-    """Exporters that keep a page for a while say so in its timestamps; one that is minutes old tells nothing of now."""
-    clock = SystemClock()
-    ago = [clock.wall_ns() // 10**6 - age for age in (400, 0, 400_000)]
-    kept, fresh, ancient = (answer(f"m 1 {at}\n".encode()) for at in ago)
-    ((round_, samples),) = run(
-        scraped({"kept": kept, "ancient": ancient, "fresh": fresh}, rounds=1, every=Duration.parse("2s"))
-    )
-    assert round_.tick - round_.start >= 350 * 10**6
-    assert len(samples["kept"]) == 2
-    assert list(round_.failed) == ["ancient"]
-    assert "are clocks apart?" in round_.failed["ancient"]
-
-
 def test_rounds_keep_to_their_schedule_while_a_member_stalls() -> None:
     """Ticks stand on one grid, and rounds neither overlap nor bunch, although each runs out of time."""
     rounds = [round_ for round_, _ in run(scraped({"n1": answer(b"m 1\n"), "n2": silent}, rounds=8))]

@@ -53,12 +53,13 @@ def reaction_of(record: Record, indicator: Indicator, window: FaultWindow, *, go
     if changed := _change(indicator, reaction.baseline, since_intent):
         return _noticed(reaction, changed, since=window.intended)
     if reaction.baseline == "bad":
-        detail = f"bad before and during the outage: its value was {baseline[-1].value:g}, and good is {indicator.band}"
+        last = next(point for point in reversed(baseline) if point.state == "bad")
+        detail = f"bad before and during the outage: {_described(last, indicator)}"
         return replace(reaction, result="never-good", detail=detail, hint=_unmatched(record, indicator))
     if good_when_down:
         return replace(reaction, result="expected", hint=_unmatched(record, indicator))
     last = next(point for point in reversed(since_intent) if point.state == "good")
-    detail = f"good while every member was down: its value was {last.value:g}, and good is {indicator.band}"
+    detail = f"good while every member was down: {_described(last, indicator)}"
     return replace(reaction, result="stayed-good", detail=detail, hint=_why_blind(record, indicator, window))
 
 
@@ -116,6 +117,12 @@ def _noticed(reaction: Reaction, changed: _Points, *, since: int) -> Reaction:
 def _without_data(record: Record, indicator: Indicator, reaction: Reaction, last: IndicatorPoint) -> Reaction:
     detail = f"unknown while every member was up: {last.reason}"
     return replace(reaction, result="no-data", detail=detail, hint=_unmatched(record, indicator))
+
+
+def _described(point: IndicatorPoint, indicator: Indicator) -> str:
+    if indicator.alert:
+        return "the alert fired" if point.state == "bad" else "the alert did not fire"
+    return f"its value was {point.value:g}, and good is {indicator.band}"
 
 
 def _with_cause(sentence: str, cause: str) -> str:

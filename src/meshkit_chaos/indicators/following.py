@@ -25,6 +25,7 @@ from meshkit_chaos.indicators.inputs import source_of, source_of_series, sources
 from meshkit_chaos.indicators.probe_rounds import PROBE_DURATION, StalledDurations, despite_missing_results, what_was_received
 from meshkit_chaos.indicators.rounds import Attendance, held_during, silence
 from meshkit_chaos.indicators.rule_age import RuleAge
+from meshkit_chaos.indicators.sample_age import SampleAge
 from meshkit_chaos.journal.samples import Round, Samples
 from meshkit_chaos.promql import Evaluator, Labels, PromQLError, SeriesLike, Storage, parse
 from meshkit_chaos.promql.label_view import PrometheusView
@@ -123,6 +124,7 @@ class _Looking:
         self._attendance = attendance
         self._counters = Counters(evaluator, attendance) if indicator.kind == "event" else None
         self._age = RuleAge(evaluator, first.source)
+        self._sample_age = SampleAge(evaluator, sampling_began=first.start)
         self._assessor = Assessor(indicator, evaluator)
         self._may_hide = may_hide_evidence(evaluator.query)
         self._despite_silence = indicator.alert and fires_despite_silence(evaluator.query)
@@ -133,7 +135,10 @@ class _Looking:
 
     def at(self, storage: Storage, a_round: Round, facts: Facts) -> IndicatorPoint | None:
         """What a round says, from the oldest instant on that its values can be of."""
-        before, self._since = self._since, self._age.since(storage, a_round, facts)
+        taken, too_old = self._sample_age.oldest(storage, a_round, facts)
+        before, self._since = self._since, min(taken, self._age.since(storage, a_round, facts))
+        if too_old:
+            a_round = replace(a_round, doubt=a_round.doubt or too_old)
         if facts.server_every(a_round.source) is not None and (mixed := self._duplicates.reason(storage, a_round.tick)):
             return unknown(a_round, mixed)
         if self._counters is None:

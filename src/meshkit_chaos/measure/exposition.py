@@ -10,20 +10,52 @@ so is a page without its last line feed, unless the caller knows that it came wh
 
 from __future__ import annotations
 
+import re
+from collections import defaultdict
+from contextlib import suppress
+from dataclasses import dataclass, field
+from itertools import filterfalse
 from typing import Final
 
 from msgspec import Struct
 
 from meshkit_chaos.journal.recorder import Sample
 from meshkit_chaos.measure.page_lines import OPENMETRICS, TEXT, Dialect, Garbage, PageSample, read_line
+from meshkit_chaos.measure.stable_blocks import StableBlocks
 from meshkit_chaos.promql.series import Labels
 
 LARGEST_PAGE: Final = 20 * 2**20
 MOST_SAMPLES: Final = 200_000
 _MOST_PROBLEMS: Final = 20
 _MOST_REMEMBERED: Final = 100_000
+_EDGE: Final = 256
 _EOF: Final = "# EOF"
 _PARTS: Final = frozenset({"bucket", "sum", "count", "created", "info"})
+_SURELY_A_NUMBER: Final = re.compile(r"-?[0-9]{1,99}+(?:\.[0-9]++)?(?:e[+-][0-9]{1,2}+)?|NaN")
+"""The usual spellings, all of which are in the range of a float."""
+_SERIES_ONLY: Final = re.compile(r'[\w:]++(?:\{(?:"(?:[^"\\]++|\\.)*+"|[^"}])*+\})?', re.ASCII)
+"""A name and its labels, without a value: what follows is then the value, and not a timestamp or part of an exemplar."""
+
+
+class _TooManySamples(Exception):
+    """The page has more wanted samples than are kept."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Ignored:
+    """What is known to be valid and unwanted: whole ``lines``, and the ``series`` that lines begin with, up to the value."""
+
+    lines: set[str] = field(default_factory=set)
+    series: set[str] = field(default_factory=set)
+    blocks: defaultdict[str, StableBlocks] = field(default_factory=lambda: defaultdict(StableBlocks))
+    changing: set[str] = field(default_factory=set)
+
+    def is_stable(self, line: str) -> bool:
+        """A gauge that happens to be back at its first value is not stable, so the series that changed are remembered."""
+        series = line.rpartition(" ")[0]
+        if line not in self.lines and series in self.series:
+            self.changing.add(series)
+        return line in self.lines and series not in self.changing
 
 
 class Wanted:
@@ -32,19 +64,17 @@ class Wanted:
     ``any_names``: whether queries name metrics or labels by more than letters, digits, '_' and ':', as Prometheus 3 knows them.
     """
 
-    __slots__ = ("_known", "_names", "any_names", "seen")
+    __slots__ = ("_ignored", "_names", "any_names", "seen")
 
     def __init__(self, names: frozenset[str] | None, *, any_names: bool = False) -> None:
         self._names, self.any_names = names, any_names
         self.seen: set[str] = set()
-        self._known: dict[Dialect, dict[str, PageSample | None]] = {TEXT: {}, OPENMETRICS: {}}
+        self._ignored = {TEXT: _Ignored(), OPENMETRICS: _Ignored()}
 
-    def known(self, dialect: Dialect) -> dict[str, PageSample | None]:
-        """What lines hold that is wanted: None for those that hold nothing of it."""
-        known = self._known[dialect]
-        if len(known) > _MOST_REMEMBERED:
-            known.clear()
-        return known
+    def ignored(self, dialect: Dialect) -> _Ignored:
+        if len(self._ignored[dialect].lines) > _MOST_REMEMBERED:
+            self._ignored[dialect] = _Ignored()
+        return self._ignored[dialect]
 
     def spelt_otherwise(self) -> dict[str, tuple[str, ...]]:
         """Names that are wanted and on no page so far, where a page has the same with or without its unit and ``_total``."""
@@ -71,68 +101,104 @@ def _same_instrument(name: str, other: str) -> bool:
 class Parsed(Struct, frozen=True, kw_only=True):
     """``samples`` are complete only where there are no ``problems``.
 
-    ``oldest``: the earliest instant that the target gave one of them, in ms since 1970; None where it gave none.
+    ``instants`` has the timestamps of those samples that carry one, in ms since 1970.
     """
 
     samples: list[Sample]
     problems: tuple[str, ...] = ()
-    oldest: int | None = None
+    instants: dict[Labels, int] = {}
 
 
-def parse(data: bytes, wanted: Wanted, *, openmetrics: bool = False, whole: bool = False) -> Parsed:
-    """Read a page. ``openmetrics``: the target said that it is; ``whole``: it is known that nothing of the page is missing."""
+def parse(data: bytes, wanted: Wanted, *, openmetrics: bool = False, whole: bool = False, target: str = "") -> Parsed:
+    """Read a page. ``openmetrics``: the target said that it is; ``whole``: it is known that nothing of the page is missing.
+
+    Pages of the same ``target`` are expected to resemble each other, which makes them faster to read.
+    """
     if len(data) > LARGEST_PAGE:
         return Parsed(samples=[], problems=(f"the page has {len(data)} bytes; at most {LARGEST_PAGE} are read",))
-    text = data.decode(errors="surrogateescape")
-    if refused := _refused(text, openmetrics=openmetrics, whole=whole):
+    if refused := _refused(data, openmetrics=openmetrics, whole=whole):
         return Parsed(samples=[], problems=(refused,))
-    if openmetrics:
-        text = text.removesuffix("\n").removesuffix(_EOF)
-    return _parsed(text.removesuffix("\n").split("\n") if text else [], wanted, OPENMETRICS if openmetrics else TEXT)
+    dialect = OPENMETRICS if openmetrics else TEXT
+    try:
+        with suppress(Garbage):  # the page has a problem, or a label value that spans lines
+            return _parsed_quickly(data, wanted, dialect, target=target)
+        return _parsed_line_by_line(_lines(data, dialect), wanted, dialect)
+    except _TooManySamples:
+        return Parsed(samples=[], problems=(f"the page has more than {MOST_SAMPLES} wanted samples",))
 
 
-def _refused(text: str, *, openmetrics: bool, whole: bool) -> str | None:
+def _refused(data: bytes, *, openmetrics: bool, whole: bool) -> str | None:
     """What makes the page as a whole unusable."""
-    if text[:256].lstrip().startswith("<"):
-        return f"the page is HTML or XML, not Prometheus text: {_quoted(text)}"
-    if openmetrics and text.removesuffix("\n").rpartition("\n")[2] != _EOF:
+    start, end = data[:_EDGE].decode(errors="surrogateescape"), data[-_EDGE:].decode(errors="surrogateescape")
+    if start.lstrip().startswith("<"):
+        return f"the page is HTML or XML, not Prometheus text: {_quoted(start)}"
+    if openmetrics and end.removesuffix("\n").rpartition("\n")[2] != _EOF:
         return "the page says it is OpenMetrics and does not end with '# EOF': it was cut short"
-    if text and not whole and not text.endswith(("\n", _EOF)):
+    if end and not whole and not end.endswith(("\n", _EOF)):
         # Without it, a value cut in the middle ("12" of "123") would pass for a value.
-        return f"the page does not end with a line feed, so it may be cut short: …{_quoted(text[-60:])}"
+        return f"the page does not end with a line feed, so it may be cut short: …{_quoted(end[-60:])}"
     return None
 
 
-def _parsed(lines: list[str], wanted: Wanted, dialect: Dialect) -> Parsed:
+def _lines(data: bytes, dialect: Dialect) -> list[str]:
+    """Without the final ``# EOF`` of OpenMetrics."""
+    lines = data.decode(errors="surrogateescape").split("\n")
+    if not lines[-1]:
+        lines.pop()
+    return lines[:-1] if dialect is OPENMETRICS else lines
+
+
+def _parsed_quickly(data: bytes, wanted: Wanted, dialect: Dialect, *, target: str) -> Parsed:
+    """Skip known lines without running Python code for each. Raises Garbage unless every line is valid by itself."""
     found: dict[Labels, float] = {}
-    instants: set[int] = set()
+    instants: dict[Labels, int] = {}
+    ignored = wanted.ignored(dialect)
+    blocks = ignored.blocks[target]
+    for line in filterfalse(ignored.lines.__contains__, _lines(blocks.without_blocks(data), dialect)):
+        series, _, value = line.rpartition(" ")
+        if series in ignored.series and _SURELY_A_NUMBER.fullmatch(value):
+            continue  # not remembered: a value that has changed once will change again
+        if (sample := wanted.read(line, dialect)) is not None:
+            _keep(sample, found, instants)
+            continue
+        ignored.lines.add(line)
+        if _SERIES_ONLY.fullmatch(series) and _SURELY_A_NUMBER.fullmatch(value):
+            ignored.series.add(series)
+    if blocks.outdated:
+        blocks.learn(data, ignored.is_stable)
+    return Parsed(samples=list(found.items()), instants=instants)
+
+
+def _parsed_line_by_line(lines: list[str], wanted: Wanted, dialect: Dialect) -> Parsed:
+    found: dict[Labels, float] = {}
+    instants: dict[Labels, int] = {}
     problems: list[str] = []
-    known = wanted.known(dialect)
+    ignored = wanted.ignored(dialect)
     place = 0
     while place < len(lines) and len(problems) < _MOST_PROBLEMS:
         line = lines[place]
         place += 1
+        if line in ignored.lines:
+            continue
+        line, place = _to_its_end(line, lines, place, dialect)
         try:
-            if line in known:
-                sample = known[line]
+            if (sample := wanted.read(line, dialect)) is None:
+                ignored.lines.add(line)
             else:
-                line, place = _to_its_end(line, lines, place, dialect)
-                sample = known[line] = wanted.read(line, dialect)
-            if sample is not None:
                 _keep(sample, found, instants)
         except Garbage as wrong:
             problems.append(f"{wrong}: {_quoted(line)}")
-        if len(found) > MOST_SAMPLES:
-            return Parsed(samples=[], problems=(f"the page has more than {MOST_SAMPLES} wanted samples",))
-    return Parsed(samples=list(found.items()), problems=tuple(problems), oldest=min(instants, default=None))
+    return Parsed(samples=list(found.items()), problems=tuple(problems), instants=instants)
 
 
-def _keep(sample: PageSample, found: dict[Labels, float], instants: set[int]) -> None:
+def _keep(sample: PageSample, found: dict[Labels, float], instants: dict[Labels, int]) -> None:
     value = found.setdefault(sample.labels, sample.value)
     if value != sample.value and (value == value or sample.value == sample.value):  # noqa: PLR0124  # NaN equals nothing
         raise Garbage("the series is there twice, with two values")
+    if len(found) > MOST_SAMPLES:
+        raise _TooManySamples
     if sample.instant is not None:
-        instants.add(sample.instant)
+        instants.setdefault(sample.labels, sample.instant)
 
 
 def _to_its_end(line: str, lines: list[str], place: int, dialect: Dialect) -> tuple[str, int]:

@@ -2,12 +2,13 @@
 
 Takes an address and limits; gives the bytes, or the cause why there are none. It asks for the formats that Prometheus asks for,
 and follows redirects as it does. Whatever a target does (never answers, never stops, resets, answers an error or a compressed
-bomb) is a cause; memory is bounded by the size limit, for the body is read and unpacked piece by piece.
+bomb) is a cause; memory is bounded by the size limit, which applies both before and after unpacking.
 """
 
 from __future__ import annotations
 
 import zlib
+from collections.abc import Mapping
 from functools import lru_cache
 from pathlib import Path
 from typing import Final
@@ -15,7 +16,8 @@ from typing import Final
 import httpx2
 from msgspec import Struct
 
-from meshkit_chaos.network.clients import member_client
+from meshkit_chaos.network.clients import MemberClient, member_client
+from meshkit_chaos.network.response_parser import BodyTooLarge
 from meshkit_chaos.network.stopwatch import MemberTimeout
 from meshkit_chaos.scenario.metric_sources import TlsFiles
 from meshkit_chaos.slo import Duration
@@ -73,6 +75,8 @@ async def _fetch(
             return await _read(client, url, largest, headers)
     except TimeoutError:
         return NoPage(f"no whole answer within {max(1, round(within.timeout.ns / 10**6))}ms")
+    except BodyTooLarge:
+        return NoPage(f"answered more than {largest} bytes")
     except httpx2.ConnectError as refused:
         return NoPage(f"cannot connect: {_said(refused)}")
     except Exception as broken:  # noqa: BLE001  # a target must not end the run; the client lets groups and OverflowError out
@@ -83,45 +87,46 @@ _parsed: Final = lru_cache(maxsize=1024)(httpx2.URL)  # the same few addresses a
 
 
 async def _read(client: httpx2.AsyncClient, url: str, largest: int, headers: dict[str, str]) -> Page | NoPage:
+    if isinstance(client, MemberClient) and (fetched := await client.repeated.get(url, headers=headers, largest=largest)):
+        return _unwanted(fetched.headers) or _page(fetched.headers, fetched.body, largest)
     async with client.stream("GET", _parsed(url), headers=headers, follow_redirects=True) as response:
         if response.status_code != httpx2.codes.OK:
             return NoPage(f"answered status {response.status_code}; expected 200")
-        told = dict(response.headers.items())  # each look-up in the headers themselves walks and decodes them
-        kind = told.get("content-type", "").lower()
-        if "protobuf" in kind:
-            return NoPage(f"answered {kind}, which was not asked for")
-        coding = told.get("content-encoding", "identity").lower()
-        if coding not in {"identity", "gzip"}:
-            return NoPage(f"answered with content-encoding {coding}, which was not asked for")
-        body = await _unpacked(response, largest) if coding == "gzip" else await _plain(response, largest)
-        if body is None:
-            return NoPage(f"answered more than {largest} bytes")
-        whole = coding == "gzip" or "content-length" in told or "transfer-encoding" in told
-        return Page(body, openmetrics="openmetrics" in kind, whole=whole)
+        received = {name: value.lower() for name, value in response.headers.items()}
+        return _unwanted(received) or _page(received, await _body(response, largest), largest)
 
 
-async def _plain(response: httpx2.Response, largest: int) -> bytes | None:
-    """None where there is too much."""
+def _unwanted(headers: Mapping[str, str]) -> NoPage | None:
+    if "protobuf" in (kind := headers.get("content-type", "")):
+        return NoPage(f"answered {kind}, which was not asked for")
+    if (coding := headers.get("content-encoding", "identity")) not in {"identity", "gzip"}:
+        return NoPage(f"answered with content-encoding {coding}, which was not asked for")
+    return None
+
+
+async def _body(response: httpx2.Response, largest: int) -> bytes:
+    """The body as it was sent. Raises BodyTooLarge."""
     if response.is_closed:  # all there already, as a simulated member's is
-        return response.content if len(response.content) <= largest else None
+        return response.content
     body = bytearray()
-    async for piece in response.aiter_bytes():  # nothing is decoded: the coding is identity
+    async for piece in response.aiter_raw():
         body += piece
         if len(body) > largest:
-            return None
+            raise BodyTooLarge
     return bytes(body)
 
 
-async def _unpacked(response: httpx2.Response, largest: int) -> bytes | None:
-    """None where there is too much. Raises ValueError or zlib.error for what is no whole gzip."""
-    body, unpacker = bytearray(), zlib.decompressobj(_GZIP)
-    async for piece in response.aiter_raw():
-        body += unpacker.decompress(piece, largest + 1 - len(body))
-        if len(body) > largest:
-            return None
-    if not unpacker.eof:
-        raise ValueError("the compressed page is cut short")
-    return bytes(body)
+def _page(headers: Mapping[str, str], body: bytes, largest: int) -> Page:
+    """Raises BodyTooLarge, and ValueError or zlib.error for an incomplete gzip stream."""
+    whole = "content-length" in headers or "transfer-encoding" in headers
+    if headers.get("content-encoding") == "gzip":
+        unpacker = zlib.decompressobj(_GZIP)
+        body, whole = unpacker.decompress(body, largest + 1), True
+        if len(body) <= largest and not unpacker.eof:
+            raise ValueError("the compressed page is cut short")
+    if len(body) > largest:
+        raise BodyTooLarge
+    return Page(body, openmetrics="openmetrics" in headers.get("content-type", ""), whole=whole)
 
 
 def _said(error: Exception) -> str:

@@ -2,8 +2,8 @@
 
 Takes the members' addresses and the wanted names; gives each round with every member's samples, labelled as Prometheus would
 (``instance`` and ``member``; what the target itself calls so becomes ``exported_…``), and ``up`` 1 or 0. A page with a
-problem gives nothing but the cause: half a page is not evidence. Where a target says when it took its samples, the round begins
-there: exporters may answer with what they kept. Refuses a time-out longer than the interval.
+problem gives nothing but the cause: half a page is not evidence. A sample with a timestamp of its own is recorded with its
+age: exporters may answer from a cache. Refuses a time-out longer than the interval.
 """
 
 from __future__ import annotations
@@ -20,14 +20,13 @@ from meshkit_chaos.journal.recorder import MemberSamples, Sample
 from meshkit_chaos.journal.samples import Round
 from meshkit_chaos.measure.exposition import LARGEST_PAGE, Parsed, Wanted, parse
 from meshkit_chaos.measure.fetch import NoPage, Page, fetch
-from meshkit_chaos.measure.target_labels import labelled
+from meshkit_chaos.measure.target_labels import labelled, with_target
 from meshkit_chaos.measure.ticks import Ticker
+from meshkit_chaos.promql.sample_age import age_labels
 from meshkit_chaos.slo import Duration
 
 SCRAPE: Final = "scrape"
 _MS: Final = 10**6
-_STALE_AFTER: Final = Duration(300 * 10**9)
-"""Prometheus shows no sample that is older."""
 OnRound = Callable[[Round, MemberSamples], None]
 
 
@@ -82,39 +81,39 @@ class Scraper:
         end = max(start, self._clock.monotonic_ns())
         failed: dict[str, str] = {}
         samples: dict[str, list[Sample]] = {}
-        taken = start
         since_1970 = self._clock.wall_ns() - self._clock.monotonic_ns()
         # Read only now: reading while others are still answering would hold their answers up.
         for member, page in zip(targets, pages, strict=True):
-            found = self._read(page)
-            if isinstance(found, Parsed) and found.oldest is not None:
-                at = (found.oldest + 1) * _MS - since_1970  # a target cuts its time off to milliseconds
-                if start - at > _STALE_AFTER.ns:
-                    found = f"it says that its samples are {Duration((start - at) // 10**9 * 10**9)} old: are clocks apart?"
-                else:
-                    taken = min(taken, at)
+            found = self._read(page, member)
             if isinstance(found, str):
                 failed[member] = found
             own = [] if isinstance(found, str) else found.samples
             samples[member] = labelled(own, member=member, is_up=member not in failed)
+            if isinstance(found, Parsed) and found.instants:
+                samples[member] += _ages(found, member=member, at_ns=tick + since_1970)
         troubles = {
             member: one.cause for member, one in zip(targets, pages, strict=True) if isinstance(one, NoPage) and one.instrument
         }
         return Round(
             source=SCRAPE,
             tick=tick,
-            start=taken,
+            start=start,
             end=end,
             failed=failed,
             doubt=by_cause(troubles, "no result for {members}: {cause}"),
         ), samples
 
-    def _read(self, page: Page | NoPage) -> Parsed | str:
+    def _read(self, page: Page | NoPage, member: str) -> Parsed | str:
         """What is on the page, or why it has nothing to give."""
         if isinstance(page, NoPage):
             return page.cause
-        parsed = parse(page.body, self._wanted, openmetrics=page.openmetrics, whole=page.whole)
+        parsed = parse(page.body, self._wanted, openmetrics=page.openmetrics, whole=page.whole, target=member)
         if not parsed.problems:
             return parsed
         more = f" (and {len(parsed.problems) - 1} more)" if len(parsed.problems) > 1 else ""
         return f"its page cannot be used: {parsed.problems[0]}{more}"
+
+
+def _ages(page: Parsed, *, member: str, at_ns: int) -> list[Sample]:
+    """The age at the Unix time ``at_ns`` of each sample that carries a timestamp."""
+    return [(age_labels(with_target(labels, member)), (at_ns - ms * _MS) / 10**9) for labels, ms in page.instants.items()]

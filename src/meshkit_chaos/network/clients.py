@@ -17,6 +17,7 @@ import httpx2
 
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.network.http_transport import Connect, door_pool
+from meshkit_chaos.network.repeated_get import RepeatedGet
 from meshkit_chaos.scenario.metric_sources import TlsFiles
 
 _SAFE: Final = frozenset({"GET", "HEAD", "OPTIONS"})
@@ -66,6 +67,23 @@ class _Refusing(httpx2.AsyncBaseTransport):
         raise httpx2.ConnectError(self._why, request=request)
 
 
+class MemberClient(httpx2.AsyncClient):
+    """A general client, plus ``repeated``: a cheaper way to the same members for requests that are repeated many times."""
+
+    def __init__(self, *, tls: ssl.SSLContext, limits: httpx2.Limits, connect: Connect | None, timeout: float | None) -> None:
+        transport = MemberTransport(tls=tls, limits=limits, connect=connect)
+        super().__init__(transport=transport, trust_env=False, follow_redirects=False, timeout=timeout)
+        self.repeated = RepeatedGet(tls=tls, connect=connect)
+
+    async def aclose(self) -> None:
+        await self.repeated.close()
+        await super().aclose()
+
+    async def __aexit__(self, *raised: Any) -> None:  # type: ignore[override]  # the arguments are only passed on
+        await self.repeated.close()
+        await super().__aexit__(*raised)
+
+
 def member_client(
     files: TlsFiles | None,
     folder: Path,
@@ -75,12 +93,11 @@ def member_client(
     timeout: float | None = 30,
 ) -> httpx2.AsyncClient:
     """``folder``: what the files are relative to. ``connect``: how a connection begins, where it is not as usual."""
-    transport: httpx2.AsyncBaseTransport
     try:
-        transport = MemberTransport(tls=tls_context(files, folder, of="the members"), limits=limits, connect=connect)
+        tls = tls_context(files, folder, of="the members")
     except CannotRun as unreadable:
-        transport = _Refusing(unreadable.message)
-    return httpx2.AsyncClient(transport=transport, trust_env=False, follow_redirects=False, timeout=timeout)
+        return httpx2.AsyncClient(transport=_Refusing(unreadable.message), trust_env=False, timeout=timeout)
+    return MemberClient(tls=tls, limits=limits, connect=connect, timeout=timeout)
 
 
 def refuse_unreadable(files: TlsFiles | None, folder: Path) -> None:

@@ -28,6 +28,7 @@ from meshkit_chaos.promql.labels import distinct, without_name
 from meshkit_chaos.promql.matching import scalar_operation, set_operation, vector_operation, with_scalar
 from meshkit_chaos.promql.origins import Origins, origin_of
 from meshkit_chaos.promql.rates import RATES, predict_linear
+from meshkit_chaos.promql.sample_age import own_timestamps
 from meshkit_chaos.promql.selection import Selection, latest, window
 from meshkit_chaos.promql.series import Labels, SeriesLike, Storage
 from meshkit_chaos.promql.settings import EvaluationSettings
@@ -293,7 +294,10 @@ class _Evaluation:
         """Of a selector, when its samples were taken; of any other expression, when it is evaluated."""
         seconds = self._settings.unix_seconds
         if isinstance(node, Selector):
-            return [Sample(without_name(labels), seconds(time)) for labels, time, _ in self._instant(node, at_ns)]
+            stamped = dict(own_timestamps(self._storage, at_ns - node.offset_ns, self._settings))
+            own = {labels: stamped.get(one.labels) for labels, one in self._selections[node].of(self._storage)}
+            found = self._instant(node, at_ns)
+            return [Sample(without_name(labels), seconds(own[labels] or time)) for labels, time, _ in found]
         return [Sample(without_name(labels), seconds(at_ns)) for labels, _ in self.vector(node, at_ns)]
 
     def _over_range(self, node: Call, at_ns: int) -> list[Sample]:

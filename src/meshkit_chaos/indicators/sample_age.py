@@ -1,0 +1,49 @@
+"""How old the samples of one query are, where a target puts its own timestamps on them. Pure."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from meshkit_chaos.indicators.facts import Facts
+from meshkit_chaos.journal.samples import Round
+from meshkit_chaos.promql import Evaluator, Labels, Storage, show
+from meshkit_chaos.promql.sample_age import own_timestamps
+from meshkit_chaos.promql.syntax import Call, walk
+from meshkit_chaos.slo import Duration
+
+_MS: Final = 10**6
+_ALWAYS_USABLE_NS: Final = 2 * 10**9
+"""Exporters cache for a moment and clocks differ a little. That only widens the measured intervals."""
+
+
+class SampleAge:
+    """``sampling_began`` is the start of the run's first round."""
+
+    def __init__(self, evaluator: Evaluator, *, sampling_began: int) -> None:
+        self._evaluator, self._began = evaluator, sampling_began
+        # A selector inside timestamp() is how a query checks the age for itself.
+        calls = (node for node in walk(evaluator.query.root) if isinstance(node, Call) and node.function == "timestamp")
+        self._selectors = set(evaluator.query.selectors).difference(call.args[0] for call in calls)
+        self._read: dict[Labels, bool] = {}
+
+    def oldest(self, storage: Storage, a_round: Round, facts: Facts) -> tuple[int, str]:
+        """When the oldest sample that the query reads was taken, and why that is too long ago (empty if it is not).
+
+        A sample from before the run, or from before the latest injection or undo, says nothing about the present state.
+        """
+        settings = self._evaluator.settings
+        stamped = ((taken, labels) for labels, taken in own_timestamps(storage, a_round.tick, settings) if self._reads(labels))
+        taken, labels = min(stamped, default=(a_round.start, ()))
+        age = a_round.start - taken
+        if age <= _ALWAYS_USABLE_NS:
+            return min(taken + _MS, a_round.start), ""  # a target truncates its time to milliseconds
+        changes = (at for window in facts.windows for at in (window.intended, window.revert_intended) if at is not None)
+        if age <= settings.lookback_ns and taken >= max([self._began, *(at for at in changes if at <= a_round.start)]):
+            return taken, ""
+        old = Duration(age // 10**9 * 10**9)
+        return a_round.start, f"{show(labels)} is {old} old by its own timestamp: remove the timestamp, or check the clocks"
+
+    def _reads(self, labels: Labels) -> bool:
+        if labels not in self._read:
+            self._read[labels] = any(self._evaluator.view.selects(one, labels) for one in self._selectors)
+        return self._read[labels]

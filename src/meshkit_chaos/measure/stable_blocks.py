@@ -1,0 +1,57 @@
+"""Cut the unchanged, unwanted parts out of a metrics page before it is split into lines.
+
+Nine lines in ten of a typical page are the same in every scrape. Comparing a block of them with a copy is several times cheaper
+than decoding, splitting and looking up each line. Only whole lines that are known to be valid and unwanted are ever cut, so the
+blocks affect the speed and never the result.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from itertools import groupby
+from typing import Final
+
+_FEWEST_LINES: Final = 3
+_MOST_LINES: Final = 64
+"""One changed value makes its whole block useless until the blocks are learnt again."""
+_PREFIX: Final = 96
+_GROWTH: Final = 1.25
+_PAGES_BETWEEN_LEARNING: Final = 16
+
+
+class StableBlocks:
+    """The blocks of one target's page, in order. Each starts and ends with a line feed."""
+
+    def __init__(self) -> None:
+        self._blocks: list[tuple[bytes, bytes]] = []
+        self._rest = self._learnt_rest = 0
+        self._pages_to_wait = 1
+
+    def without_blocks(self, page: bytes) -> bytes:
+        """The page without those blocks that it still has."""
+        kept, place = [], 0
+        for prefix, block in self._blocks:
+            start = page.find(prefix, place)
+            if start >= 0 and page.startswith(block, start):
+                kept.append(page[place:start])
+                place = start + len(block) - 1
+        kept.append(page[place:])
+        rest = b"".join(kept)
+        self._rest = len(rest)
+        self._pages_to_wait -= 1
+        return rest
+
+    @property
+    def outdated(self) -> bool:
+        """Whether the last page left so much more than expected that learning again pays off."""
+        return self._pages_to_wait < 0 and self._rest > _GROWTH * self._learnt_rest
+
+    def learn(self, page: bytes, is_stable: Callable[[str], bool]) -> None:
+        """``is_stable`` must accept only lines that are valid and unwanted."""
+        lines = page.decode(errors="surrogateescape").split("\n")[1:-1]
+        runs = (list(run) for stable, run in groupby(lines, key=is_stable) if stable)
+        parts = (run[start : start + _MOST_LINES] for run in runs for start in range(0, len(run), _MOST_LINES))
+        blocks = ["\n".join(("", *part, "")).encode(errors="surrogateescape") for part in parts if len(part) >= _FEWEST_LINES]
+        self._blocks = [(block[:_PREFIX], block) for block in blocks]
+        self._learnt_rest = len(page) - sum(len(block) - 1 for block in blocks)
+        self._pages_to_wait = _PAGES_BETWEEN_LEARNING

@@ -1,0 +1,36 @@
+"""How the timestamps that a target puts on its own samples are recorded.
+
+A sample is stored at the time of its scrape. If it carries a timestamp, a companion series stores its age at that time, in
+seconds. The companion's labels have a prefix, so that no label matcher of a user's query selects it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from functools import lru_cache
+from typing import Final
+
+from meshkit_chaos.promql.selection import latest
+from meshkit_chaos.promql.series import Labels, Storage, labels_of
+from meshkit_chaos.promql.settings import EvaluationSettings
+
+_AGE: Final = "__sample_age_seconds__"
+_PREFIX: Final = "__of_"
+
+
+@lru_cache(maxsize=65_536)
+def age_labels(labels: Labels) -> Labels:
+    """The labels of the companion of the series ``labels``."""
+    return labels_of(_AGE, {f"{_PREFIX}{name}": value for name, value in labels})
+
+
+@lru_cache(maxsize=65_536)
+def _original(companion: Labels) -> Labels:
+    return tuple((name.removeprefix(_PREFIX), value) for name, value in companion if name.startswith(_PREFIX))
+
+
+def own_timestamps(storage: Storage, at_ns: int, settings: EvaluationSettings) -> Iterator[tuple[Labels, int]]:
+    """Every series whose newest sample at ``at_ns`` carried a timestamp, with that timestamp on the storage's clock."""
+    for companion in storage.named(_AGE):
+        if (newest := latest(companion, at_ns, settings)) is not None:
+            yield _original(companion.labels), newest[0] - round(newest[1] * 10**9)
