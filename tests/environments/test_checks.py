@@ -12,9 +12,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from meshkit_chaos.environments.checks import dotted, run_check
+from meshkit_chaos.environments.checks import run_check
 from meshkit_chaos.network.clients import member_client
 from meshkit_chaos.slo import Check, CheckResult, CommandCheck, Duration, HttpCheck, TcpCheck
+from meshkit_chaos.slo.json_path import value_at
 
 SECOND = Duration(10**9)
 Serve = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
@@ -270,7 +271,7 @@ JSON = st.recursive(
 @given(JSON, st.text(max_size=12))
 def test_any_path_into_any_document_is_survived(document: object, path: str) -> None:
     """A path finds something or nothing; it never raises."""
-    dotted(document, path)
+    value_at(document, path)
 
 
 @pytest.mark.parametrize(

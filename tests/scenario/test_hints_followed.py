@@ -29,6 +29,7 @@ DECISIONS: Final = (
     r"give it `promql:`, `alert:` or `probe:`|repeat less, or write several scenarios|name their own pages: .*",
     r"say `regression: on` in those that should be",
     # what the scenario is to say: nobody else knows
+    r"add `send` and `expect` to the `tcp` check .*",
     r"say which text must be answered|sha256sum prints them|small letters, digits and '-'.*|letters, digits and '_'",
     r"write less.*|change `good:`, or the query|leave the comparison out of the query.*|leave `informational` out of one",
     r"overlap fewer faults, or widen blast_radius|raise `timeout`, or hold and wait less|hold longer: .*",

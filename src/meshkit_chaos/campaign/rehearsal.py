@@ -9,7 +9,6 @@ from __future__ import annotations
 import signal
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
-from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -17,7 +16,6 @@ from msgspec import structs
 
 from meshkit_chaos.campaign.sweeping import Struck, Sweep, moments_over, over_the_cycle
 from meshkit_chaos.environments.kinds.simulated.staged import StagedEnvironment, lease_in_force, staged_description
-from meshkit_chaos.environments.protocol import asked_from
 from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_virtually
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.journal.events import SignalReceived
@@ -175,7 +173,7 @@ def _order(plan: Plan, environment: StagedEnvironment, clock: VirtualClock, fold
             every=plan.round_every,
             timeout=metrics.timeout if metrics else plan.round_every,
             check=environment.check,
-            check_from=partial(asked_from, environment),
+            check_for=environment.check_for,
             clock=clock,
             client=environment.client(),
         ),

@@ -10,7 +10,7 @@ import os
 import re
 import signal
 from collections.abc import Iterator, Mapping
-from typing import Any, Final
+from typing import Final
 
 import httpx2
 
@@ -23,13 +23,13 @@ from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.network.clients import ONLY_LOOKS
 from meshkit_chaos.network.stopwatch import MemberTimeout, instrument_failed
 from meshkit_chaos.slo import Check, CheckResult, CommandCheck, Duration, HttpCheck, TcpCheck
+from meshkit_chaos.slo.json_path import ABSENT, dotted_key_hint, value_at
 
 _LARGEST_ANSWER: Final = 1024 * 1024
 _PIECE: Final = 65536
 _QUOTED: Final = 4096
 """How much of an answer is kept. It is shortened further only once secrets have been removed from it."""
 _LONGEST_DETAIL: Final = 160
-_ABSENT: Final = object()
 _QUOTED_NUMBER: Final = re.compile(r"-?[0-9]{1,300}(\.[0-9]{1,300})?", re.ASCII)
 
 
@@ -148,16 +148,16 @@ def _compare(check: HttpCheck, data: bytes) -> CheckResult:
         document = json.loads(data)
     except (ValueError, RecursionError):
         return CheckResult(False, f"the answer is not JSON: {_quoted(data)}")
-    found = dotted(document, check.path)
-    if found is _ABSENT:
-        return CheckResult(False, f"the answer has no {check.path}: {_quoted(data)}")
+    found = value_at(document, check.path)
+    if found is ABSENT:
+        return CheckResult(False, f"the answer has no {check.path}{dotted_key_hint(document, check.path)}: {_quoted(data)}")
     return CheckResult(_fits(check, found, document), f"{check.path} is {found!r}", _number(found))
 
 
 def _fits(check: HttpCheck, found: object, document: object) -> bool:
     if check.equals_path is not None:
-        expected = dotted(document, check.equals_path)
-        return found == expected and expected is not _ABSENT
+        expected = value_at(document, check.equals_path)
+        return found == expected and expected is not ABSENT
     if check.equals is None:
         return True
     return found == check.equals or str(found) == str(check.equals) or _written(found) == str(check.equals)
@@ -173,18 +173,6 @@ def _number(found: object) -> float | None:
 def _written(found: object) -> str:
     """As it stands in the answer, and so in documents: ``true``, where Python says ``True``."""
     return {True: "true", False: "false"}[found] if isinstance(found, bool) else str(found)
-
-
-def dotted(document: Any, path: str) -> Any:
-    """Walk ``header.member_id`` or ``peers.0.name``; ``_ABSENT`` where there is nothing."""
-    for part in path.split("."):
-        if isinstance(document, dict) and part in document:
-            document = document[part]
-        elif isinstance(document, list) and part.isdecimal() and int(part) < len(document):
-            document = document[int(part)]
-        else:
-            return _ABSENT
-    return document
 
 
 async def _tcp(check: TcpCheck, reach: Reach) -> CheckResult:

@@ -14,13 +14,13 @@ from typing import Any, Final
 
 import httpx2
 
-from meshkit_chaos.environments.checks import dotted
 from meshkit_chaos.environments.secrets import Secrets
 from meshkit_chaos.environments.state import MemberSpec
 from meshkit_chaos.environments.templates import render
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import Membership
 from meshkit_chaos.scenario.environment import EnvironmentDescription, MembershipCall, MembershipDescription
+from meshkit_chaos.slo.json_path import value_at
 
 _LOOK_S: Final = 0.5
 _CHANGE_S: Final = 3.0
@@ -146,10 +146,10 @@ class Roster:
     async def _list(self, asked: str) -> Listed:
         how = self._how.list
         answer = await self._send(how.call, asked, self._values[asked], within=_LOOK_S)
-        entries = dotted(answer, how.entries)
+        entries = value_at(answer, how.entries)
         if not isinstance(entries, list):
             raise _Refused(f"the answer has no list {how.entries}")
-        found = {str(dotted(entry, how.key)): str(dotted(entry, how.id)) for entry in entries}
+        found = {str(value_at(entry, how.key)): str(value_at(entry, how.id)) for entry in entries}
         whose = {member: self._secrets.reveal(render(how.equals, values)) for member, values in self._values.items()}
         return {member: found[text] for member, text in whose.items() if text in found}
 

@@ -17,6 +17,7 @@ from meshkit_chaos.journal.record import Record
 from meshkit_chaos.judge.alone import LEFT_ALONE, left_alone, left_out, watched_alone
 from meshkit_chaos.judge.assumptions import faults_bit, not_run, prerequisites_checked, record_whole, secrets_kept, steady_state
 from meshkit_chaos.judge.conduct import judge_deaths, judge_outcome, judge_problems, judge_steps, outcome_of
+from meshkit_chaos.judge.connect_only import unless_connect_only
 from meshkit_chaos.judge.excusing import HAD_ENOUGH, machine_had_enough, unless_held_up
 from meshkit_chaos.judge.objectives import judge_objective, judge_rollback
 from meshkit_chaos.judge.surroundings import environment_of, judge_environment
@@ -151,8 +152,12 @@ def _objectives(record: Record, scenario: Scenario) -> Iterator[Finding]:
 
 
 def _judged(record: Record, scenario: Scenario, name: str) -> list[Finding]:
-    judges = [partial(judge_objective, objective=one, scenario=scenario) for one in scenario.objectives if one.id == name]
-    return [_explained(unless_held_up(record, scenario, judge(record), judge), scenario) for judge in judges]
+    findings = []
+    for objective in (one for one in scenario.objectives if one.id == name):
+        judge = partial(judge_objective, objective=objective, scenario=scenario)
+        found = unless_connect_only(record, scenario, objective, found=judge(record), judge=judge)
+        findings.append(_explained(unless_held_up(record, scenario, found, judge), scenario))
+    return findings
 
 
 def _explained(finding: Finding, scenario: Scenario) -> Finding:

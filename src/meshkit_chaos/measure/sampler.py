@@ -53,7 +53,7 @@ class Sampler:
 
     A ``client`` that is given is left open; ``tls`` is for one that is made. With ``external``, a server that scrapes the
     members takes our place. ``machine``: what is recorded of where the members run. ``check_from``: what checks from a client's
-    place, for probes that ask so.
+    place, for probes that ask so. ``check_for`` replaces both, for an environment that answers each probe by its name.
     """
 
     def __init__(
@@ -72,6 +72,7 @@ class Sampler:
         annotator: Annotator | None = None,
         machine: MachineSource | None = None,
         check_from: Callable[[str], RunCheck] | None = None,
+        check_for: Callable[[Probe], RunCheck] | None = None,
     ) -> None:
         self.recorder = Recorder()
         self._clock, self._client, self._targets, self._tls = clock, client, targets, tls
@@ -82,7 +83,7 @@ class Sampler:
             Prober(
                 probe=probe,
                 members=members,
-                check=_check_of(probe, check, check_from),
+                check=check_for(probe) if check_for else _check_of(probe, check, check_from),
                 clock=clock,
                 on_round=self._on_round,
                 timed=any(PROBE_DURATION in query.metric_names for query in self._queries.values()),

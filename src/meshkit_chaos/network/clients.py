@@ -79,7 +79,7 @@ class MemberClient(httpx2.AsyncClient):
         await self.repeated.close()
         await super().aclose()
 
-    async def __aexit__(self, *raised: Any) -> None:  # type: ignore[override]  # the arguments are only passed on
+    async def __aexit__(self, *raised: Any) -> None:
         await self.repeated.close()
         await super().__aexit__(*raised)
 

@@ -71,7 +71,8 @@ class HttpText(Strict):
         "The statuses that count as an answer.", listed(HttpCheck.status)
     )
     path: Line | None = key(
-        "Where to look in the JSON answer: keys and list positions, joined by dots. It must be there.",
+        "Where to look in the JSON answer: keys and list positions, joined by dots. It must be there. "
+        'Write a key that contains a dot as `checks["store.primary"].status`.',
         HttpCheck.path,
         examples=["header.member_id"],
     )

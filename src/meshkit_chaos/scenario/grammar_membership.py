@@ -31,7 +31,10 @@ class MembershipCallText(Strict):
 
 
 class MembershipListText(MembershipCallText):
-    """The request for the mesh's own list, and how a member is found in its JSON answer."""
+    """The request for the mesh's own list, and how a member is found in its JSON answer.
+
+    `entries`, `id` and `key` are written like the `path` of an `http` check.
+    """
 
     entries: Line = needed("Where the list stands in the answer.", examples=["members"])
     id: Line = needed("What an entry is named by.", examples=["ID"])

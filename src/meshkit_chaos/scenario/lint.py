@@ -16,6 +16,7 @@ from meshkit_chaos.scenario.environment import EnvironmentDescription
 from meshkit_chaos.scenario.findings import At
 from meshkit_chaos.scenario.lint_baseline import lint_baseline
 from meshkit_chaos.scenario.lint_clients import lint_clients
+from meshkit_chaos.scenario.lint_connect_only import lint_connect_only
 from meshkit_chaos.scenario.lint_names import lint_names
 from meshkit_chaos.scenario.lint_objectives import lint_objectives, lint_single
 from meshkit_chaos.scenario.lint_phases import lint_phases
@@ -42,6 +43,7 @@ def lint_scenarios(
         lint_phases(draft)
         lint_quiet(draft)
         lint_clients(draft, around.environment)
+        lint_connect_only(draft)
         lint_single(draft, measured, told_of_series)
         lint_steps(draft, around.environment)
     lint_names(drafts)

@@ -276,6 +276,13 @@ _TABLE: Final = (
         reason="What was verified is what is run. Behind another program, that program is run, and may run anything.",
         bad='command: [nice, "${binary.meshkit}"]', good='command: ["${binary.meshkit}", --port, "7946"]',
     ),
+    Rule(
+        id="MC142", name="connect-only-probe", severity="warning",
+        reason="The kernel accepts TCP connections for a process that is frozen or starved. A probe that only connects stays "
+        "good during `pause`, `cpu-pressure` and `io-pressure`, although the member does not answer.",
+        bad="probe: {tcp: {address: …}}  # in a scenario with `fault: pause`",
+        good='probe: {tcp: {address: …, send: "PING\\r\\n", expect: PONG}}',
+    ),
     *RULES_OF_OTHERS,
 )  # fmt: skip
 

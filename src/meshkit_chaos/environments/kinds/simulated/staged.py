@@ -10,7 +10,8 @@ from __future__ import annotations
 import asyncio
 import math
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from functools import partial
 from typing import Final
 
 import httpx2
@@ -47,7 +48,7 @@ Rows = dict[Labels, float]
 
 
 class StagedEnvironment(SimulatedEnvironment):
-    """``probes``: those of the scenario, so that a check can be told by its probe's name. ``told`` must see every event."""
+    """``probes``: those of the scenario. ``told`` must see every event."""
 
     def __init__(
         self, description: EnvironmentDescription, world: World, clock: Clock, *, marker: str, probes: Sequence[Probe] = ()
@@ -132,7 +133,13 @@ class StagedEnvironment(SimulatedEnvironment):
 
     async def check(self, member: str, check: Check, timeout: Duration) -> CheckResult:  # noqa: ASYNC109  # part of the check
         """Answer as the member would in this world; nothing is asked or run."""
-        return await self._answered(member, check, timeout, place="")
+        return await self._answered(member, check, timeout, probe=None)
+
+    def check_for(self, probe: Probe) -> Callable[[str, Check, Duration], Awaitable[CheckResult]]:
+        """The world names probes, and two probes may have the same check."""
+        if probe.asked_from:
+            return partial(self.check_as, probe.asked_from, probe=probe.name)
+        return partial(self._answered, probe=probe.name)
 
     async def check_as(
         self,
@@ -140,9 +147,11 @@ class StagedEnvironment(SimulatedEnvironment):
         member: str,
         check: Check,
         timeout: Duration,  # noqa: ASYNC109  # part of the check
+        *,
+        probe: str | None = None,
     ) -> CheckResult:
         if self._reaches(client, member, check):
-            return await self._answered(member, check, timeout, place=client)
+            return await self._answered(member, check, timeout, probe=probe)
         await asyncio.sleep(timeout.seconds)
         return CheckResult(False, f"no answer within {timeout}")
 
@@ -152,7 +161,7 @@ class StagedEnvironment(SimulatedEnvironment):
         check: Check,
         timeout: Duration,  # noqa: ASYNC109  # part of the check
         *,
-        place: str,
+        probe: str | None,
     ) -> CheckResult:
         now = self._advance()
         asked = self.mesh.members[member]
@@ -164,7 +173,6 @@ class StagedEnvironment(SimulatedEnvironment):
             return CheckResult(False, f"no answer within {timeout}")
         if refusal := refused(check, asked.under):
             return refusal
-        probe = next((probe.name for probe in self._probes if (probe.check, probe.asked_from) == (check, place)), None)
         if probe is not None and self._open(self._world.probes_fail, now, probe):
             return CheckResult(False, "the world says so")
         await asyncio.sleep(min(_ANSWER_S, timeout.seconds / 2))

@@ -1,0 +1,64 @@
+"""Keep an objective from passing on the strength of TCP connections to a frozen member.
+
+The kernel accepts connections for a frozen process, so a probe that only connects has no evidence about that member. The
+objective is judged again as if those probes had failed. If that changes the result, it is inconclusive.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Callable, Collection, Sequence
+
+from msgspec.structs import replace
+
+from meshkit_chaos.journal.record import FaultWindow, Record, fault_windows
+from meshkit_chaos.judge.indicators import series_of
+from meshkit_chaos.judge.phrases import listed
+from meshkit_chaos.judge.verdict import Finding
+from meshkit_chaos.promql.series import Series, label
+from meshkit_chaos.scenario.model import Scenario
+from meshkit_chaos.scenario.probed import connect_only_probes
+from meshkit_chaos.slo import Objective
+from meshkit_chaos.slo.probe import CONNECT_ONLY_HINT, PROBE_SERIES
+
+_SUCCESS = PROBE_SERIES[0]
+
+
+def unless_connect_only(
+    record: Record, scenario: Scenario, objective: Objective, *, found: Finding, judge: Callable[[Record], Finding]
+) -> Finding:
+    """``found`` is the objective's result on the record, and ``judge`` evaluates the objective on another record."""
+    frozen = [window for window in fault_windows(record) if window.fault == "pause" and window.injected is not None]
+    indicator = next((one for one in scenario.indicators if one.name == objective.indicator), None)
+    if found.verdict not in ("pass", "inconclusive") or not frozen or indicator is None:
+        return found
+    if not (probes := connect_only_probes(indicator, scenario.indicators)):
+        return found
+    failing = tuple(_failing_while_frozen(one, probes, frozen) for one in record.samples.named(_SUCCESS))
+    samples = dataclasses.replace(record.samples, series={**record.samples.series, _SUCCESS: failing})
+    doubted = dataclasses.replace(record, samples=samples)
+    same_states = [one.state for one in series_of(doubted, indicator)] == [one.state for one in series_of(record, indicator)]
+    # A time would be measured from the thaw of a member that the probe never saw to be gone, so it is no evidence either.
+    if same_states or (objective.form == "stay" and judge(doubted).verdict == found.verdict):
+        return found
+    members = listed(dict.fromkeys(member for window in frozen for member in window.members))
+    sentence = (
+        f"{indicator.name} could not see that {members} was frozen: "
+        f"the probe {probes[0]} only connects, and the kernel accepts connections for a frozen process"
+    )
+    return replace(found, verdict="inconclusive", sentence=sentence, hint=CONNECT_ONLY_HINT, measured=None, share=None)
+
+
+def _failing_while_frozen(series: Series, probes: Collection[str], frozen: Sequence[FaultWindow]) -> Series:
+    if label(series.labels, "probe") not in probes:
+        return series
+    windows = [window for window in frozen if label(series.labels, "member") in window.members]
+    values = (
+        0.0 if value == 1 and any(_in_force(window, time) for window in windows) else value
+        for time, value in zip(series.times, series.values, strict=True)
+    )
+    return replace(series, values=tuple(values))
+
+
+def _in_force(window: FaultWindow, time: int) -> bool:
+    return window.injected is not None and window.injected <= time < (window.revert_intended or time + 1)
