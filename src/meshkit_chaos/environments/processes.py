@@ -15,9 +15,11 @@ import signal
 import time
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
+from functools import lru_cache
 from pathlib import Path
 from typing import Final
 
+from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.environments.syscalls import pidfd_open, pidfd_send_signal
 
 MARKER_VARIABLE: Final = "MESHKIT_CHAOS_MARKER"
@@ -27,6 +29,8 @@ DATA_PREFIX: Final = "meshkit-chaos-"
 _PROC: Final = Path("/proc")
 _DIGESTS: Final[dict[tuple[int, ...], str]] = {}
 """By device, inode, times and size of a file: what was read once. As many as there are binaries under test."""
+_SURELY_UNMARKED_NS: Final = 5 * 10**9
+"""A new process lacks its marker only between fork and exec."""
 _POLL_S: Final = 0.005
 
 
@@ -87,24 +91,46 @@ def parent_of(pid: int) -> int:
 
 
 def find_marked(marker: str) -> tuple[MarkedProcess, ...]:
-    """Every process that bears the marker and that this user may look at, oldest first."""
+    """Every process that bears the marker and that this user may look at, oldest first.
+
+    A run calls this several times a second, so processes that have long been seen without the marker are not read again.
+    """
     wanted, folder = f"{MARKER_VARIABLE}={marker}".encode(), f"{DATA_PREFIX}{marker}"
+    unmarked, now = _seen_unmarked(marker), SystemClock().monotonic_ns()
+    with os.scandir(_PROC) as entries:  # a reused pid gets another inode
+        present = {(entry.name, entry.inode()) for entry in entries if entry.name.isdecimal()}
+    for gone in unmarked.keys() - present:
+        unmarked.pop(gone, None)
     found = []
-    for name in os.listdir(_PROC):  # noqa: PTH208  # thousands of names, several times a second
-        if not name.isdecimal():
+    for process in present:
+        since, last = unmarked.get(process, (now, now))
+        if last - since > _SURELY_UNMARKED_NS:
             continue
+        name = process[0]
         try:
             environ = _read(name, "environ")
+        except ProcessLookupError:  # a kernel thread, or a process that has ended
+            unmarked[process] = (since, now)
+            continue
         except OSError:
             continue
         variables = environ.split(b"\0") if wanted in environ else []
         member = _value(variables, MEMBER_VARIABLE) if wanted in variables else _by_its_log(name, folder)
         if member is None:
+            unmarked[process] = (since, now)
             continue
+        unmarked.pop(process, None)
         stat = stat_of(int(name))
         if stat is not None:
             found.append(MarkedProcess(pid=int(name), started=stat[1], state=stat[0], member=member))
     return tuple(sorted((process for process in found if process.alive), key=lambda process: (process.started, process.pid)))
+
+
+@lru_cache(maxsize=16)
+def _seen_unmarked(marker: str) -> dict[tuple[str, int], tuple[int, int]]:
+    """By pid and inode: when a process was first and last read without this marker. The caller keeps it up to date."""
+    del marker
+    return {}
 
 
 def _by_its_log(pid: str, folder: str) -> str | None:
@@ -222,6 +248,7 @@ def kill_all(marker: str, *, within_s: float) -> tuple[MarkedProcess, ...]:
     clean_looks = 0
     left: tuple[MarkedProcess, ...] = ()
     for _ in range(max(1, int(within_s / _POLL_S))):
+        _seen_unmarked(marker).clear()  # teardown relies on nothing that was seen earlier
         left = find_marked(marker)
         for process in left:
             send(process, signal.SIGKILL)
