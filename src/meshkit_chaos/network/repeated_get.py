@@ -26,7 +26,7 @@ _SKIPPED_AFTER_UNUSUAL: Final = 20
 """So many requests go straight to the general client, so that a target which always redirects is rarely asked twice."""
 
 
-class Fetched(NamedTuple):
+class CompleteResponse(NamedTuple):
     """A complete response with status 200. Header names and values are in lower case, and the body is not decoded."""
 
     headers: Mapping[str, str]
@@ -49,7 +49,7 @@ class RepeatedGet:
         self._skip: dict[str, int] = {}
         self._buffer = memoryview(bytearray())
 
-    async def get(self, url: str, *, headers: Mapping[str, str], largest: int) -> Fetched | None:
+    async def get(self, url: str, *, headers: Mapping[str, str], largest: int) -> CompleteResponse | None:
         """Raises httpx2.ConnectError, BrokenResponse and BodyTooLarge."""
         target = _target(url)
         if target is None or self._skip.get(url):
@@ -70,7 +70,7 @@ class RepeatedGet:
                 continue  # the member had closed the idle connection, which is not a failed request
             if not parser.reusable or self._idle.setdefault(url, connection) is not connection:
                 connection.close()
-            return Fetched(parser.headers, parser.body)
+            return CompleteResponse(parser.headers, parser.body)
 
     async def close(self) -> None:
         if self._idle:

@@ -15,6 +15,7 @@ _STALLING_LEVERS: Final = frozenset({"pause", "limit-cpu", "limit-io"})
 
 
 def lint_connect_only(draft: Draft) -> None:
+    """Warn at each such objective, unless it looks only at the time before or after the faults."""
     scenario = draft.scenario
     steps = (placed.step for placed in draft.steps if isinstance(placed.step, FaultStep))
     fault = next((step.fault for step in steps if _stalls_a_member(step)), None)
@@ -23,7 +24,7 @@ def lint_connect_only(draft: Draft) -> None:
     indicators = {indicator.name: indicator for indicator in scenario.indicators}
     for number, objective in enumerate(scenario.objectives):
         indicator = indicators.get(objective.indicator)
-        if indicator is None or objective.during == "baseline":
+        if indicator is None or objective.during in ("baseline", "settle"):
             continue
         if probes := connect_only_probes(indicator, scenario.indicators):
             message = f"the probe {probes[0]!r} only opens a TCP connection, which the kernel still accepts during {fault}"
