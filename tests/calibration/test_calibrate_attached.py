@@ -55,10 +55,13 @@ def test_an_existing_environment_needs_the_flag(mesh: Mesh) -> None:
 
 @pytest.mark.slow
 @pytest.mark.lab
-def test_a_probe_of_another_cluster_is_blind(mesh: Mesh, other: Mesh) -> None:
-    """The probe with the wrong address stays good, and all members run again afterwards."""
+def test_blind_probes_are_found(mesh: Mesh, other: Mesh) -> None:
+    """One probe asks another cluster. One only connects, and fails only when the accept queue of five is full."""
+    connects = '  connects: {probe: {tcp: {address: "${member.host}:${member.port.http}"}, every: 500ms}}\n'
     wrong = f'  wrong: {{probe: {{http: {{url: "http://127.0.0.1:{other.ports["node-1"]}/"}}, every: 500ms}}}}\n'
-    assert results(mesh, wrong, "--hold", "3s") == [{"wrong": "stayed-good", "all-alive": "noticed"}] * 2
+    freeze, kill = results(mesh, wrong + connects, "--hold", "4s")
+    assert freeze == {"wrong": "stayed-good", "connects": "stayed-good", "all-alive": "noticed"}
+    assert kill == {"wrong": "stayed-good", "connects": "noticed", "all-alive": "noticed"}
 
 
 @pytest.mark.slow

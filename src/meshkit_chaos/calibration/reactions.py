@@ -50,7 +50,9 @@ def reaction_of(record: Record, indicator: Indicator, window: FaultWindow, *, go
     if len(down) < _FEWEST_SAMPLES or window.revert_intended - down[-1].end > _longest_gap(record, indicator):
         detail = _with_cause("too few usable samples were taken at the end of the outage", trouble)
         return replace(reaction, detail=detail, hint="run it again, or hold the outage longer with --hold")
-    if changed := _change(indicator, reaction.baseline, since_intent):
+    # Connections to a frozen member fail once its accept queue is full. That depends on the traffic, not on the member.
+    accepted = _only_connects_to_frozen(record, indicator, window) and down[0].state == reaction.baseline == "good"
+    if not accepted and (changed := _change(indicator, reaction.baseline, since_intent)):
         return _noticed(reaction, changed, since=window.intended)
     if reaction.baseline == "bad":
         last = next(point for point in reversed(baseline) if point.state == "bad")
@@ -142,11 +144,17 @@ def _unmatched(record: Record, indicator: Indicator) -> str:
     return ""
 
 
-def _why_blind(record: Record, indicator: Indicator, window: FaultWindow) -> str:
+def _only_connects_to_frozen(record: Record, indicator: Indicator, window: FaultWindow) -> bool:
     assert record.started is not None
+    indicators = record.started.plan.scenario.indicators
+    sources = Follower(indicator, probes_of(indicators)).sources
+    return window.fault == "pause" and set(sources) <= set(connect_only_probes(indicator, indicators))
+
+
+def _why_blind(record: Record, indicator: Indicator, window: FaultWindow) -> str:
     assert window.injected is not None
     assert window.revert_intended is not None
-    if window.fault == "pause" and connect_only_probes(indicator, record.started.plan.scenario.indicators):
+    if _only_connects_to_frozen(record, indicator, window):
         return f"its probe only opens a TCP connection, which a frozen process still accepts: {CONNECT_ONLY_HINT}"
     if unmatched := _unmatched(record, indicator):
         return unmatched
