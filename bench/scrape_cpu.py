@@ -84,7 +84,7 @@ def cpu_seconds(pid: int) -> float:
 
 
 def measure(members: int, pages: Path, folder: Path, seconds: int) -> str:
-    """One row of the table. Ours is the runner and its watchdog: scraping, evaluating, recording and watching members."""
+    """One row of the table. Ours is every process of the command: scraping, evaluating, recording and watching members."""
     server = Path(__file__).with_name("page_server.py").absolute()
     values = {"members": members, "python": sys.executable, "server": server, "pages": pages}
     (folder / "environment.yaml").write_text(ENVIRONMENT % values)
@@ -105,18 +105,18 @@ def measure(members: int, pages: Path, folder: Path, seconds: int) -> str:
         files = (f"--config.file={folder / 'prometheus.yml'}", f"--storage.tsdb.path={folder / 'tsdb'}")
         with running("prometheus", *files, f"--web.listen-address={address}") as theirs:
             time.sleep(2 * WARM_UP_S)
-            watchdog = next(read_record(run).of(ev.WatchdogStarted))[1].pid
-            pids = (ours.pid, watchdog, theirs.pid)
-            began, before = time.monotonic_ns(), [cpu_seconds(pid) for pid in pids]
+            record = read_record(run)
+            pids = {ours.pid, next(record.of(ev.RunStarted))[1].pid, next(record.of(ev.WatchdogStarted))[1].pid}
+            began, our_cpu, their_cpu = time.monotonic_ns(), -sum(map(cpu_seconds, pids)), -cpu_seconds(theirs.pid)
             time.sleep(seconds)
-            runner, watching, prometheus = (cpu_seconds(pid) - was for pid, was in zip(pids, before, strict=True))
+            our_cpu, their_cpu = our_cpu + sum(map(cpu_seconds, pids)), their_cpu + cpu_seconds(theirs.pid)
             query = {"query": f"sum(sum_over_time(up[{seconds}s]))"}
             answer = httpx2.get(f"http://{address}/api/v1/query", params=query, trust_env=False).json()
         ours.wait()
     rounds = [one for one in read_record(run).samples.rounds_of("scrape") if began <= one.tick < began + seconds * 10**9]
     our_pages, their_pages = sum(members - len(one.failed) for one in rounds), int(answer["data"]["result"][0]["value"][1])
-    ratio = ((runner + watching) / our_pages) / (prometheus / their_pages)
-    shares = f"{(runner + watching) / seconds:>8.1%} {prometheus / seconds:>14.1%}"
+    ratio = (our_cpu / our_pages) / (their_cpu / their_pages)
+    shares = f"{our_cpu / seconds:>8.1%} {their_cpu / seconds:>14.1%}"
     return f"{members:>7} {shares} {our_pages:>9} {their_pages:>11} {ratio:>14.2f}"
 
 
