@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from meshkit_chaos.faults import CATALOGUE, Aim, MemberState, ParameterValue, Reading
+from meshkit_chaos.faults import CATALOGUE, Aim, MemberState, PacketCounts, ParameterValue, Reading
 from meshkit_chaos.faults.conditions import UNOBSERVABLE
 from meshkit_chaos.faults.proof import InjectionProof
 
@@ -13,7 +13,11 @@ UP = MemberState(up=True, paused=False, identity="first")
 
 
 def proof(kind: str, node: str = "a", **parameters: ParameterValue) -> InjectionProof:
-    return InjectionProof(CATALOGUE[kind], Aim(node=node, targets=("m",), members=("m",), parameters=parameters), {"m": UP})
+    return InjectionProof(
+        CATALOGUE[kind],
+        Aim(node=node, targets=("m",), members=("m", "n"), parameters=CATALOGUE[kind].completed(parameters)),
+        {"m": UP},
+    )
 
 
 def seen(reading: Reading | None, *, up: bool = True) -> dict[str, MemberState]:
@@ -79,3 +83,16 @@ def test_a_killed_member_that_comes_back_is_noticed_under_any_other_fault() -> N
     it.observe(seen(None, up=False), now=0, others=others)
     it.observe(seen(None), now=SECOND, others=others)
     assert it.members["m"].lost
+
+
+@pytest.mark.parametrize(
+    ("kind", "parameters", "proved"), [("partition", {}, True), ("latency", {"delay": "1s"}, True), ("udp-blocked", {}, False)]
+)
+def test_a_cut_is_the_stricter_limit_of_a_link(kind: str, parameters: dict[str, ParameterValue], proved: bool) -> None:
+    """An older partition drops the packets first. Whether any of them were UDP is not known."""
+    counts = {"a": PacketCounts(seen=0, dropped=0), "b": PacketCounts(seen=9, dropped=9)}
+    states = dict.fromkeys("mn", MemberState(up=True, paused=False, layers=("a", "b"), counts=counts))
+    it, cut = proof(kind, "a", **parameters), proof("partition", "b")
+    cut.observe(states, now=0, others=[it])
+    it.observe(states, now=0, others=[cut])
+    assert (not it.members["m"].missing) == proved

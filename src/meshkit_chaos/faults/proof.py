@@ -16,7 +16,7 @@ from typing import Final
 
 from meshkit_chaos.faults.conditions import UNOBSERVABLE, Condition, may_override
 from meshkit_chaos.faults.fault import Aim, Fault, States
-from meshkit_chaos.faults.levers import Impose
+from meshkit_chaos.faults.levers import Impose, Shape
 
 _FAIR_TIME_NS: Final = 10**9
 """A limit that was the strictest one for this long must have been met itself. Otherwise meeting a stricter one counts."""
@@ -110,14 +110,21 @@ class InjectionProof:
             return
         no_toll = self.toll(self.aim, member, self._before, seen) or ""
         limits = [limit for other in overlapping if (limit := other.condition) is not None]
-        if condition is not None and any(may_override(limit, condition) for limit in limits):
-            known.met_stricter_limit |= not no_toll
+        cuts = [other for other in overlapping if no_toll and other.cuts_links_of(self)]
+        if cuts or (condition is not None and any(may_override(limit, condition) for limit in limits)):
+            known.met_stricter_limit |= not no_toll or any(not other.members[member].no_toll for other in cuts)
             known.strictest_at = None
             if known.no_toll == _NOT_OBSERVED:
                 known.no_toll = no_toll or "the member met only the stricter limit of another fault"
             return
         known.strictest_for_ns += 0 if known.strictest_at is None else now - known.strictest_at
         known.strictest_at, known.no_toll = now, no_toll
+
+    def cuts_links_of(self, other: InjectionProof) -> bool:
+        """Whether this injection drops exactly the kind of packets that the other applies to, on all the other's links."""
+        cuts = [call for call in self.fault.inject(self.aim) if isinstance(call, Shape) and call.policy.cut]
+        shapes = [call for call in other.fault.inject(other.aim) if isinstance(call, Shape)]
+        return bool(shapes) and all(any(_covers(cut, shape) for cut in cuts) for shape in shapes)
 
     @property
     def condition(self) -> Condition | None:
@@ -126,3 +133,8 @@ class InjectionProof:
     @property
     def name(self) -> str:
         return f"{self.fault.kind} ({self.aim.node})"
+
+
+def _covers(cut: Shape, shape: Shape) -> bool:
+    same_packets = (cut.policy.only, cut.policy.port) == (shape.policy.only, shape.policy.port)
+    return same_packets and cut.member == shape.member and set(cut.towards) >= set(shape.towards)
