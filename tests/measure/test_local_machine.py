@@ -5,7 +5,9 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
-from meshkit_chaos.journal.machine_series import DISK, HELD_UP, MEMORY, PROCESSOR, WAITED
+import pytest
+
+from meshkit_chaos.journal.machine_series import DISK, HELD_UP, MEMORY, PROCESSOR, UNTHROTTLED, WAITED
 from meshkit_chaos.measure.machine import LocalMachine
 from meshkit_chaos.promql.series import label
 
@@ -73,3 +75,19 @@ def test_a_member_that_was_replaced_takes_nothing_back(tmp_path: Path) -> None:
     assert told(machine)[PROCESSOR, "members"] == 100
     staged(tmp_path, user=3, started=9)
     assert told(machine)[PROCESSOR, "members"] == 103
+
+
+@pytest.mark.parametrize(
+    ("cgroup", "waited"),
+    [("3:cpu,cpuacct:/meshkit-chaos-M-a", 0.0), ("0::/jobs/meshkit-chaos-M-a", 0.0), ("4:memory:/meshkit-chaos-M-a", None)],
+)
+def test_waits_under_a_cpu_limit_are_kept_apart(tmp_path: Path, cgroup: str, waited: float | None) -> None:
+    """The three seconds that a throttled member waited are the fault's doing."""
+    (staged(tmp_path) / "7" / "cgroup").write_text(f"1:cpuset:/\n{cgroup}\n")
+    assert told(LocalMachine(lambda: [7], proc=tmp_path)).get((HELD_UP, UNTHROTTLED)) == waited
+
+
+def test_a_members_own_disk_is_not_counted_twice(tmp_path: Path) -> None:
+    """What passes through a loop device is counted again on the disk underneath."""
+    (staged(tmp_path) / "diskstats").write_text("7 0 loop0 1 0 10 0 1 0 20 0\n8 0 sda 1 0 10 0 1 0 20 0\n")
+    assert told(LocalMachine(lambda: [7], proc=tmp_path))[DISK, "all"] == 15 * 1024

@@ -14,7 +14,7 @@ from itertools import pairwise
 from typing import Final, Literal
 
 from meshkit_chaos.faults import CATALOGUE, LeverName
-from meshkit_chaos.journal.machine_series import DISK, HELD_UP, MACHINE, MEMORY, PROCESSOR, WAITED
+from meshkit_chaos.journal.machine_series import DISK, HELD_UP, MACHINE, MEMORY, PROCESSOR, UNTHROTTLED, WAITED
 from meshkit_chaos.journal.record import Record, fault_windows
 from meshkit_chaos.promql.series import Series, label
 
@@ -65,6 +65,8 @@ class MachineLook:
     """For how much of the time the threads of a member were ready and did not run, all together; None where nobody counts."""
     theirs: Mapping[str, bool]
     """Of memory and disk: whether the members had less than half of it, and whether there was hardly any memory left."""
+    unthrottled_held_up: float = 0.0
+    """Like ``held_up``, of the members that no CPU limit holds; 0 if that was not recorded."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -112,7 +114,7 @@ def _short_of(look: MachineLook, *, limited: frozenset[Resource]) -> Iterator[tu
     """Waiting for a ``limited`` resource is the fault's effect, and no evidence against the machine."""
     if look.stolen >= STOLEN:
         yield "processor", f"the host took {look.stolen:.0%} of its processor time away"
-    elif "processor" not in limited and look.own is not None and look.others >= max(TAKEN, look.own) and _held_up(look):
+    elif look.own is not None and look.others >= max(TAKEN, look.own) and _held_up(look, limited):
         yield "processor", f"others used {look.others:.0%} of its processor time, the members {look.own:.0%}"
     if look.own is None:
         return
@@ -125,7 +127,7 @@ def _short_of(look: MachineLook, *, limited: frozenset[Resource]) -> Iterator[tu
 def too_many(record: Record) -> str:
     """That the members themselves kept the machine busy and each other waiting, and how many of them it carries; or nothing."""
     busy = [look for look in looks(record) if look.own is not None and look.idle <= IDLE and look.own > look.others]
-    held_up = [look for look in busy if _held_up(look) and "processor" not in _limited(record, look)]
+    held_up = [look for look in busy if _held_up(look, _limited(record, look))]
     members = len(record.started.plan.capabilities.members) if record.started is not None else 0
     if not held_up or not members:
         return ""
@@ -137,8 +139,10 @@ def too_many(record: Record) -> str:
     )
 
 
-def _held_up(look: MachineLook) -> bool:
+def _held_up(look: MachineLook, limited: frozenset[Resource]) -> bool:
     """A busy machine holds nobody up who needs little and is let through: what counts is how long the members waited."""
+    if "processor" in limited:
+        return look.unthrottled_held_up >= HELD
     if look.held_up is None:
         return look.idle <= IDLE and _waited(look, "processor")
     return look.held_up >= HELD
@@ -181,6 +185,7 @@ def looks(record: Record) -> Iterator[MachineLook]:
             idle=nobody / whole,
             waiting={name: waited / elapsed for name, waited in waits.items() if waited is not None},
             held_up=None if held_up is None else held_up / elapsed,
+            unthrottled_held_up=(rise(HELD_UP, UNTHROTTLED) or 0.0) / elapsed,
             theirs={
                 "memory": _less_than_half(memory["members"], memory["all"]) and _scarce(memory["nobody"], memory["all"]),
                 "disk": _less_than_half(rise(DISK, "members"), rise(DISK, "all")),

@@ -7,6 +7,7 @@ round as failed, with the reason. Raises nothing: a run is not worth less becaus
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
@@ -14,7 +15,7 @@ from pathlib import Path
 from typing import Final, Protocol
 
 from meshkit_chaos.clock import Clock
-from meshkit_chaos.journal.machine_series import DISK, HELD_UP, MACHINE, MEMORY, PROCESSOR, WAITED
+from meshkit_chaos.journal.machine_series import DISK, HELD_UP, MACHINE, MEMORY, PROCESSOR, UNTHROTTLED, WAITED
 from meshkit_chaos.journal.recorder import MemberSamples, Sample
 from meshkit_chaos.journal.samples import Round
 from meshkit_chaos.measure.ticks import Ticker
@@ -28,6 +29,8 @@ _BUSY: Final = (0, 1, 2, 5, 6)
 _IDLE: Final = (3, 4)
 _STOLEN: Final = 7
 _SECTOR: Final = 512
+_THROTTLED: Final = re.compile(r"^\d+:(?:|[^:]*\bcpu\b[^:]*):.*/meshkit-chaos-[^/]*$", re.MULTILINE)
+"""A line of ``/proc/PID/cgroup`` for a process that a fault has put into a CPU cgroup, of version 1 or 2."""
 
 
 class MachineSource(Protocol):
@@ -86,6 +89,8 @@ class LocalMachine:
         self._last: dict[tuple[int, str], _Used] = {}
         self._used = _Used()
         self._counts_waits = False
+        self._throttled: set[int] = set()
+        self._unthrottled_waited: float | None = None
 
     def look(self) -> tuple[list[Sample], dict[str, str]]:
         samples: list[Sample] = []
@@ -148,18 +153,32 @@ class LocalMachine:
             memory += int(fields[21]) * self._page
         more = [used.since(self._last.get(process, _Used())) for process, used in now.items()]
         self._last = now
+        unthrottled = self._unthrottled({pid: used.waited for (pid, _), used in zip(now, more, strict=True)})
         self._used = _Used(
             self._used.seconds + sum(one.seconds for one in more),
             self._used.moved + sum(one.moved for one in more),
             self._used.waited + max((one.waited for one in more), default=0.0),
         )
-        waits = [_sample(HELD_UP, "for", "processor", self._used.waited)] if self._counts_waits else []
+        waits = [_sample(HELD_UP, "for", "processor", self._used.waited), *unthrottled] if self._counts_waits else []
         return [
             _sample(PROCESSOR, "of", "members", self._used.seconds),
             _sample(MEMORY, "of", "members", memory),
             _sample(DISK, "of", "members", self._used.moved),
             *waits,
         ]
+
+    def _unthrottled(self, waited: Mapping[int, float]) -> list[Sample]:
+        """Add up the waits, by pid, of processes that were under no CPU limit at this look or the one before."""
+        before, self._throttled = self._throttled, set()
+        for pid in waited:
+            with suppress(OSError):
+                if _THROTTLED.search(self._read(f"{pid}/cgroup")):
+                    self._throttled.add(pid)
+        if self._unthrottled_waited is None and not self._throttled:
+            return []
+        free = (seconds for pid, seconds in waited.items() if pid not in before | self._throttled)
+        self._unthrottled_waited = (self._unthrottled_waited or 0.0) + max(free, default=0.0)
+        return [_sample(HELD_UP, "for", UNTHROTTLED, self._unthrottled_waited)]
 
     def _waited(self, pid: int) -> float:
         """The threads of a process, each with the ns that it ran and that it was ready to run. Some kernels do not count."""
