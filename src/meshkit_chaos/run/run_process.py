@@ -27,7 +27,8 @@ from meshkit_chaos.journal.store import Reader
 from meshkit_chaos.journal.tail import JournalTail
 from meshkit_chaos.run import signals
 
-_READ_EVERY_S: Final = 0.05
+_READ_EVERY_S: Final = 0.25
+"""Only progress output waits for this. Reading more often costs as much CPU as scraping a member."""
 _WATCHDOG_EXITS_WITHIN_S: Final = 5.0
 
 
