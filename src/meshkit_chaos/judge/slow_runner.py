@@ -21,7 +21,7 @@ def lateness(record: Record) -> str:
     late = 0
     for name, probe in probes_of(record.started.plan.scenario.indicators if record.started else ()).items():
         rounds = record.samples.rounds_of(name)
-        late += sum(bool(one.failed and one.stalled) for one in rounds)
+        late += sum(bool(one.failed) and one.stalled > min(probe.timeout.ns, probe.every.ns) // 10 for one in rounds)
         late += sum(later.tick - one.tick > _MISSED * probe.every.ns for one, later in pairwise(rounds))
     parts = [f"the runner was stalled for {say(sum(stalls))}"] if stalls else []
     return listed([*parts, *([f"probes were late {counted(late, 'time')}"] if late else [])])

@@ -26,7 +26,6 @@ _FIRST_STEP_S: Final = 0.005
 _JITTER_S: Final = 0.003
 """A timer of an idle event loop can be this late."""
 _NEARLY_OVER: Final = 0.75
-_RUNNER: Final = "the runner was stalled"
 
 _current: ContextVar[Stopwatch | None] = ContextVar("stopwatch", default=None)
 
@@ -47,7 +46,7 @@ class Stopwatch:
         self.running, self.expired = True, False
         self._timeout, self._expire, self._precise = timeout.seconds, expire, precise
         self._loop = asyncio.get_running_loop()
-        self._trouble = self._waiting_for = ""
+        self._trouble = self._waiting_for = self._prepared_by = ""
         self._relay: tuple[str, Ping] | None = None
         self._pinging: asyncio.Task[None] | None = None
         self._pings_due = [self._timeout, self._timeout / 3]
@@ -90,9 +89,12 @@ class Stopwatch:
     def cause(self) -> str:
         """The longest delay in the instrument, in words."""
         relay = self._relay[0] if self._relay is not None else ""
-        delays = {f"{_RUNNER} for": self.stalled, f"{relay} took": self.relayed, "preparing the request took": self.preparing}
-        longest = max(delays, key=delays.__getitem__)
-        return f"{longest} {_rounded(delays[longest])}"
+        seconds, what = max(
+            (self.stalled, "the runner was stalled for"),
+            (self.relayed, f"{relay} took"),
+            (self.preparing, f"{self._prepared_by} took"),
+        )
+        return f"{what} {_rounded(seconds)}"
 
     def _account(self) -> None:
         self._timer.cancel()
@@ -160,7 +162,7 @@ class Stopwatch:
         if self._waiting_for:
             return False
         self._account()
-        self._waiting_for = what
+        self._waiting_for = self._prepared_by = what
         self._timer = self._next_step()
         return True
 
