@@ -252,8 +252,6 @@ class Actor:
         """Read it before an observation, and pass it to ``look_again``."""
         return self._active.revision
 
-    holding = revision  # the name by which the engine reads it
-
     def look_again(self, revision: int, seen: Mapping[str, MemberState]) -> None:
         """Add an observation to the proofs, and end the run if an effect has ended before its revert."""
         proofs = {node: self._active.proofs[node] for node in sorted(self._holding)}

@@ -382,10 +382,10 @@ class Engine:
     async def _look_at_members(self) -> None:
         if self._deaths is None:
             return
-        held, holding = self._held(), self._actor.holding
+        held, revision = self._held(), self._actor.revision
         seen = (await compared(self._environment, self._before))[0] or {}  # that it cannot be seen now says nothing of a member
         if seen:
-            self._actor.look_again(holding, seen)
+            self._actor.look_again(revision, seen)
         self._note_deaths(seen, held | self._held())
 
     def _note_deaths(self, seen: dict[str, MemberState], held: frozenset[str]) -> bool:
