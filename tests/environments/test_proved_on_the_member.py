@@ -19,6 +19,7 @@ from meshkit_chaos.clock import SystemClock, ulid
 from meshkit_chaos.environments.kinds.process.conditions import lacking
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
 from meshkit_chaos.environments.kinds.process.spawning import marks
+from meshkit_chaos.environments.permission import allowed, commands_of
 from meshkit_chaos.faults import CATALOGUE, CONDITION_NAMES, Aim, Kill, ParameterValue, Pause, Start
 from meshkit_chaos.faults.proof import InjectionProof
 from meshkit_chaos.run.undoing import differences
@@ -48,8 +49,10 @@ async def until_ready(environment: ProcessEnvironment) -> None:
 @asynccontextmanager
 async def deployed(tmp_path: Path, command: list[str], more: str = "") -> AsyncIterator[ProcessEnvironment]:
     text = f"version: 1\nname: one\nkind: process\nmembers: [m]\nenv: {{READY: ready}}\ncommand: {json.dumps(command)}\n{more}"
+    description = described(text)
+    may_run = allowed(commands_of(description))
     environment = ProcessEnvironment.planned(
-        tmp_path / "environment", described(text), environment_id="one", marker=ulid(SystemClock()), given={}
+        tmp_path / "environment", description, environment_id="one", marker=ulid(SystemClock()), given={}, may_run=may_run
     )
     try:
         await environment.deploy()
@@ -126,11 +129,10 @@ LAUNCHES = {
 @pytest.mark.parametrize("name", LAUNCHES)
 def test_a_restart_keeps_the_fingerprint_whatever_the_process_shows(tmp_path: Path, name: str) -> None:
     """The arguments in /proc differ after each of these restarts."""
-    ready = "ready: {tcp: {address: '127.0.0.1:%d'}}"
+    ready = "ready: {command: [test, -e, '${member.dir}/ready']}"
 
     async def work() -> None:
-        server = await asyncio.start_server(lambda _, writer: writer.close(), "127.0.0.1", 0)
-        async with server, deployed(tmp_path, LAUNCHES[name], ready % server.sockets[0].getsockname()[1]) as environment:
+        async with deployed(tmp_path, LAUNCHES[name], ready) as environment:
             before = await environment.observe()
             for call in (Kill("m"), Start("m")):
                 await environment.pull(call)

@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
+from msgspec import structs
 from virtual_runs import Staged, document, run_virtual, scenario_text
 
 from meshkit_chaos.environments.kinds.simulated.environment import Misbehaviour
 from meshkit_chaos.faults import LeverName
 from meshkit_chaos.journal import events as ev
+from meshkit_chaos.judge.judge import judge
 from meshkit_chaos.judge.machine import shortages
 from meshkit_chaos.measure.staged_machine import Load, StagedMachine
 
@@ -121,3 +124,23 @@ def test_a_start_that_pressure_prevents_is_repeated_when_that_is_lifted(tmp_path
     text = document(scenario_text(steps=steps, objectives="[{stay: one-leader, during: hold}]"))
     ran = run_virtual(tmp_path / "run", text, staged=Staged(misbehaviour=broken, interfere=mend))
     assert ran.verdict.verdict == "pass", ran.verdict.findings
+
+
+@pytest.mark.parametrize(
+    ("fault", "target", "verdict"),
+    [
+        ("disk-full", "role: leader", "fail"),
+        ("disk-full", "not_role: leader, count: 1", "invalid"),
+        ("memory-pressure, with: {left: 64kb}", "role: leader", "invalid"),
+    ],
+)
+def test_an_unproved_toll_hides_no_failure_where_nothing_counts_it(
+    tmp_path: Path, fault: str, target: str, verdict: str
+) -> None:
+    """A refused write may go unseen, so the failure stands. The kernel does count how often a memory limit was reached."""
+    steps = f"[{{fault: {fault}, target: {{{target}}}, hold: 5s}}]"
+    record = run_virtual(tmp_path, document(scenario_text(steps=steps, objectives="[{stay: one-leader, during: hold}]"))).record
+    toll, seen = list(record.of(ev.EffectObserved))[-1]
+    unproved = structs.replace(toll, event=structs.replace(seen, bit=False))
+    entries = tuple(unproved if entry is toll else entry for entry in record.entries)
+    assert judge(replace(record, entries=entries)).verdict == verdict
