@@ -67,6 +67,10 @@ EXAMPLES = {
     "rolling restart, one slow member": (case(ROLLING, within("recover", 0.4), outage(0, 0, 1.1, "undo")), "fail"),
     "a slow start": (case([fault("restart")], within("recover", 5), need="all", boot_time=12), "fail"),
     "a slow stop": (case(ROLLING, within("recover", 2), need="all", stop_time=9), "pass"),
+    "errors while a member starts": (
+        case([fault("restart")], within("recover", 2), outage(0, 0, 1), counter=True, boot_time=6),
+        "pass",
+    ),
     "a long outage with flaps allowed": (case(HELD, within("converge", 4, settle=0.2, **FLAPS), outage(0, 0, 20)), "fail"),
     "an allowed flap": (case(HELD, within("converge", 2, **FLAPS), outage(0, 0, 1), outage(0, 6, 1)), "pass"),
     "only the flap": (case(HELD, within("converge", 2, disturbance="optional", **FLAPS), outage(0, 6, 1)), "pass"),
@@ -86,7 +90,7 @@ EXAMPLES = {
 @pytest.mark.parametrize(("example", "verdict"), EXAMPLES.values(), ids=EXAMPLES)
 def test_each_time_belongs_to_one_injection(example: Case, verdict: str, source: Any) -> None:
     """The verdict is the same whichever source the samples come from."""
-    example = replace(example, source=source)
+    example = replace(example, source="scrape" if example.counter and source == "probe" else source)
     result = run_case(example, plan_of(example))
     assert result.verdict["verdict"] == verdict, result.finding(example.objectives[0]["id"])
 

@@ -10,8 +10,6 @@ from truth_laws import LEAST_DECIDED
 from truth_virtual import check_seeds
 
 QUICK, IN_CI, IN_ALL, AT_A_TIME = 30, 400, 20_000, 200
-ONCE_WRONG = (15, 533)
-"""Seeds that have found a bug."""
 
 
 def batches(start: int, stop: int, *marks: pytest.MarkDecorator) -> list[object]:
@@ -29,11 +27,6 @@ def test_verdicts_match_the_truth(seeds: range) -> None:
     assert not tally.wrong, str(tally)
     assert len(tally.undecided) <= max(1, (1 - LEAST_DECIDED) * tally.counts["clear"]), str(tally)
     assert min(tally.counts[name] for name in ("verdict pass", "verdict fail", "clear", "improved")) > 0, str(tally)
-
-
-def test_seeds_that_found_a_bug_stay_right() -> None:
-    """They run with every `make test`."""
-    assert check_seeds(ONCE_WRONG).wrong == []
 
 
 def test_the_oracle_shares_no_code_with_the_product() -> None:

@@ -20,7 +20,7 @@ Source = Literal["scrape", "probe", "prometheus"]
 TroubleKind = Literal["stall", "late-probes", "slow-lookup", "hung-relay", "missed-scrapes"]
 _TROUBLES: dict[Source, tuple[TroubleKind, ...]] = {
     "scrape": ("stall", "late-probes", "slow-lookup", "hung-relay", "missed-scrapes"),
-    "probe": ("stall", "late-probes", "slow-lookup", "hung-relay"),
+    "probe": ("stall", "late-probes", "late-probes", "slow-lookup", "hung-relay"),
     "prometheus": ("stall", "hung-relay", "missed-scrapes"),
 }
 _DURATIONS = frozenset({"within", "settle", "onset_within", "tolerate", "hold", "wait", "pause", "timeout"})
@@ -123,9 +123,9 @@ def case_of(seed: int, *, real: bool = False) -> Case:
     rng = Random(f"case/{seed}")
     source: Source = rng.choice(["scrape", "probe"] if real else ["scrape", "probe", "probe", "prometheus"])
     interval = 0.2 if real else rng.choice([0.1, 0.2, 0.2, 0.25, 0.5, 1.0])
-    timeout = interval * (rng.choice([0.5, 1, 1, 2]) if source == "probe" and not real else 1)
+    timeout = interval * (rng.choice([0.25, 0.5, 0.5, 1, 2]) if source == "probe" and not real else 1)
     latency = 0.02 if real else min(interval, timeout) * rng.choice([0.02, 0.02, 0.1, 0.4])
-    hangs = rng.random() < 0.35
+    hangs = rng.random() < 0.5
     unit = interval + (timeout if hangs else latency)
 
     def span(least: float, most: float) -> float:
@@ -141,20 +141,24 @@ def case_of(seed: int, *, real: bool = False) -> Case:
     ]
     troubled = rng.random() < 0.5
     kinds = ("stall", "late-probes") if real else _TROUBLES[source]
-    troubles = [
-        Trouble(
-            kind=rng.choice(kinds),
-            delay=span(0, 8 + 10 * injections),
-            length=rng.choice([span(0.2, 3), span(2, 8), span(8, 12 if real else 40)]),
-            members=rng.choice([MEMBERS, (rng.choice(MEMBERS),)]),
-            size=rng.uniform(0.3, 1.6) * timeout,
+    troubles = []
+    for _ in range(rng.choice([1, 1, 2, 3]) * troubled):
+        kind = rng.choice(kinds)
+        throughout = kind != "stall" and rng.random() < 0.4
+        length = rng.choice([span(0.2, 3), span(2, 8), span(8, 12 if real else 40)])
+        troubles.append(
+            Trouble(
+                kind=kind,
+                delay=span(0, 1) if throughout else span(0, 8 + 10 * injections),
+                length=span(40, 120) if throughout else length,
+                members=rng.choice([MEMBERS, (rng.choice(MEMBERS),)]),
+                size=rng.uniform(0.3, 1.6) * timeout,
+            )
         )
-        for _ in range(rng.choice([1, 1, 2, 3]) * troubled)
-    ]
     return Case(
         seed=seed,
         source=source,
-        need=rng.choice(["any", "majority", "majority", "all"]),
+        need=rng.choice(["any", "majority", "all"]),
         counter=counter,
         interval=interval,
         timeout=timeout,
@@ -173,7 +177,7 @@ def _steps(rng: Random, span: Any, *, may_pause: bool) -> tuple[list[dict[str, A
     first, second = rng.sample(MEMBERS, 2)
 
     def fault(name: str, member: str, *, held: bool = True) -> dict[str, Any]:
-        kind = rng.choice(["kill", "kill", "stop", "restart", *["pause"] * 3 * may_pause])
+        kind = rng.choice(["kill", "kill", "stop", "restart", *["pause"] * 8 * may_pause])
         hold = {"hold": rng.choice([span(2, 6), span(4, 20)])} if held and kind != "restart" else {}
         return {"fault": kind, "id": name, "target": {"names": [member]}, **hold}
 
@@ -196,7 +200,7 @@ def _steps(rng: Random, span: Any, *, may_pause: bool) -> tuple[list[dict[str, A
 
 
 def _outages(rng: Random, span: Any, anchor: Any, number: int, *, everyone: bool, hangs: bool) -> list[Outage]:
-    shapes = ["none", "short", "short", "short", "long", "repeated", "late"]
+    shapes = ["none", "none", "short", "short", "short", "long", "repeated", "late"]
     shapes = [*shapes * 3, "endless"] if anchor == "injection" else [*shapes, *["none"] * 14, "endless"]
     short = span(2, 5)
     spans = {
@@ -219,7 +223,7 @@ def _objectives(rng: Random, span: Any, steps: list[dict[str, Any]]) -> list[dic
     names = [name for name in ("a", "b") if f'"id": "{name}"' in json.dumps(steps)]
     objectives = []
     for number in range(rng.choice([1, 1, 2])):
-        form = rng.choice(["converge", "converge", "recover", "recover", "stay"])
+        form = rng.choice(["converge", "recover", "stay"])
         objective: dict[str, Any] = {form: "ok", "id": f"objective-{number}"}
         if form == "stay":
             objective["during"] = rng.choice(["hold", "hold", "hold", "hold", "inject", "revert", "settle", "baseline"])
