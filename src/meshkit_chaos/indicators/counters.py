@@ -112,17 +112,17 @@ class Counters:
         if last is not None and earlier.reason:
             since = last.since
         elif last is not None and labels not in earlier.values:
-            since = min(since, _counting_since(label(labels, "member"), last.since, facts.windows))
+            since = min(since, _counting_since(label(labels, "member"), (last.since, since), facts.windows))
         return _Step(rise, doubt, since, later.round.end)
 
 
-def _counting_since(member: str, last_seen: int, windows: tuple[FaultWindow, ...]) -> int:
+def _counting_since(member: str, unseen: tuple[int, int], windows: tuple[FaultWindow, ...]) -> int:
     """Since when a member that is seen again may have counted unseen, such as while it started."""
     for window in windows:
-        if member in window.members and window.silences and window.intended >= last_seen:
+        if member in window.members and window.silences and unseen[0] <= window.intended <= unseen[1]:
             stopped = window.fault in CATALOGUE and CATALOGUE[window.fault].silences and not window.restarts
-            return window.starting or (window.revert_intended if stopped else None) or window.intended
-    return last_seen
+            return min(window.revert_intended or unseen[1], unseen[1]) if stopped else window.intended
+    return unseen[0]
 
 
 def _look(storage: Storage, evaluator: Evaluator, a_round: Round, windows: tuple[FaultWindow, ...]) -> _Look:

@@ -13,6 +13,7 @@ from typing import Final
 
 from msgspec import structs
 
+from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.machine_series import MACHINE
 from meshkit_chaos.journal.outages import outages
 from meshkit_chaos.journal.record import Clouded, Record
@@ -53,7 +54,7 @@ def unless_held_up(record: Record, scenario: Scenario, judged: Finding, again: C
 def machine_had_enough(record: Record, findings: Iterable[Finding]) -> Iterator[Finding]:
     """The assumption by its name; nothing where the record says nothing about its machine."""
     rounds, spells = record.samples.rounds_of(MACHINE), shortages(record)
-    if not spells and (late := lateness(record)):
+    if not spells and (rounds or record.first(ev.RunnerStalled)) and (late := lateness(record)):
         held_up = listed(one.id for one in findings if _hangs_on_it(one))
         if held_up:
             yield _found("inconclusive", f"{late}, which may be why there is no verdict ({held_up})", hint=_HINT)

@@ -223,7 +223,7 @@ def _stretch(cells: Sequence[LookSpan], before: LookSpan | None, behind: LookSpa
         end=last.end,
         least=least,
         unknown=any(cell.state == "unknown" for cell in cells),
-        unfinished=behind is None and any(cell.state == "bad" for cell in cells),
+        unfinished=behind is None,
         most=(
             before.look[0] if before is not None and before.look else first.start,
             behind.look[1] if behind is not None and behind.look else last.end,

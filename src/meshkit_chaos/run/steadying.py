@@ -41,9 +41,11 @@ class Steadying:
         return all(met for met, _ in seen)
 
     async def outages_ended(self, limits: Mapping[str, int], *, until: int) -> None:
-        """Wait for each indicator that is bad now, for its limit in ns at most, and not beyond ``until``."""
+        """Wait for each indicator that is not good now, for its limit in ns at most, and not beyond ``until``."""
         now, sight = self.clock.monotonic_ns(), self.sight()
-        waits = {name: Duration(max(0, min(ns, until - now))) for name, ns in limits.items() if sight.last(name).state == "bad"}
+        waits = {
+            name: Duration(max(0, min(ns, until - now))) for name, ns in limits.items() if sight.last(name).state != "good"
+        }
         await asyncio.gather(*(sight.until_good(name, after=now, within=within) for name, within in waits.items()))
 
     async def again(self, command: do.AwaitSteadyState) -> None:
