@@ -10,9 +10,11 @@ from meshkit_chaos.environments.protocol import BehindGateway, Environment
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.journal.events import ProblemNoted
 from meshkit_chaos.journal.outages import GATEWAY
+from meshkit_chaos.network.stopwatch import MemberTimeout
+from meshkit_chaos.slo import Duration
 
 _PING_EVERY_S: Final = 0.5
-_ANSWER_WITHIN_S: Final = 2
+_ANSWER_WITHIN: Final = Duration(2 * 10**9)
 """Together less than ``NOTED_WITHIN_NS``."""
 
 
@@ -20,12 +22,20 @@ async def watch_gateway(environment: Environment, note: Callable[[ProblemNoted],
     """Until its first outage, which counts for the rest of the run."""
     if not isinstance(environment, BehindGateway):
         return
-    try:
-        while True:
-            async with asyncio.timeout(_ANSWER_WITHIN_S):
+    while True:
+        timeout = MemberTimeout(_ANSWER_WITHIN)
+        try:
+            async with timeout:
                 await environment.ping_gateway()
-            await asyncio.sleep(_PING_EVERY_S)
-    except TimeoutError:
-        note(ProblemNoted(where=GATEWAY, message=f"{environment.gateway} did not answer within {_ANSWER_WITHIN_S} s"))
-    except EnvironmentProblem as error:
-        note(ProblemNoted(where=GATEWAY, message=error.message))
+        except TimeoutError:
+            if timeout.stopwatch.expired:  # otherwise the runner was stalled
+                note(
+                    ProblemNoted(
+                        where=GATEWAY, message=f"{environment.gateway} did not answer within {_ANSWER_WITHIN.seconds:g} s"
+                    )
+                )
+                return
+        except EnvironmentProblem as error:
+            note(ProblemNoted(where=GATEWAY, message=error.message))
+            return
+        await asyncio.sleep(_PING_EVERY_S)

@@ -20,6 +20,7 @@ from meshkit_chaos.plan import AdjustNode, InjectNode, Plan, candidates_of, draw
 from meshkit_chaos.run import commands as do
 from meshkit_chaos.run.noticing import noticing
 from meshkit_chaos.run.overlapping import ActiveInjections
+from meshkit_chaos.run.stalls import Stalls
 from meshkit_chaos.run.undoing import changed, compared, not_running, undo
 from meshkit_chaos.scenario.kinds.table import kind_of
 from meshkit_chaos.scenario.model import FaultStep, Target
@@ -57,6 +58,7 @@ class Actor:
         self._doubtful: set[str] = set()
         self._first_hit: dict[str, tuple[str, ...]] = {}
         self._holding: set[str] = set()
+        self.stalls = Stalls(clock)
         self._active = ActiveInjections(environment)
 
     @property
@@ -311,23 +313,33 @@ class Actor:
         members = injection.intent.members
         self._active.proofs.pop(node, None)
         calls = self._active.undo_of(injection.proof.fault, members, injection.intent.undo)
-        until = self._clock.monotonic_ns() + self._plan.scenario.rollback.within.ns
-        self._fact(ev.RevertIntended(node=node, members=members, calls=calls, deadline=until), sync=True)
-        problem, pull = "", partial(self._pull_one, until=until)
+        problem, tries, time_left = "", 0, self._plan.scenario.rollback.within.ns
         with self._active.changing(members):
-            while True:
-                async with noticing(self._environment, self._clock, () if command.at_once else calls) as running:
-                    problem = await undo(self._environment, calls, until - self._clock.monotonic_ns(), before=problem, by=pull)
-                if not problem and self._remote:  # a process that was started and is gone has died, which the run must tell
-                    problem = await self._still_gone(injection)
-                if not problem or self._clock.monotonic_ns() + _RETRY_EVERY_S * 10**9 >= until:
-                    break
-                await asyncio.sleep(_RETRY_EVERY_S)
+            while time_left:  # the members get back the time in which the runner was stalled
+                until, stalled = self._clock.monotonic_ns() + time_left, self.stalls.total
+                self._fact(ev.RevertIntended(node=node, members=members, calls=calls, deadline=until), sync=True)
+                while True:
+                    tries += 1
+                    async with noticing(self._environment, self._clock, () if command.at_once else calls) as running:
+                        problem = await self._undo(injection, calls, until=until, before=problem)
+                    if not problem or self._clock.monotonic_ns() + _RETRY_EVERY_S * 10**9 >= until:
+                        break
+                    await asyncio.sleep(_RETRY_EVERY_S)
+                time_left = self.stalls.total - stalled if problem else 0
         if problem:
             self._fact(ev.RevertFailed(node=node, reason=problem), sync=True)
             return
         await self._tell_replaced(let_go)
-        self._fact(ev.RevertDone(node=node, running=running.since, starting=running.not_before), sync=True)
+        starting = running.not_before if tries == 1 else None  # an earlier try may have started the members
+        self._fact(ev.RevertDone(node=node, running=running.since, starting=starting), sync=True)
+
+    async def _undo(self, injection: _Injection, calls: tuple[LeverCall, ...], *, until: int, before: str) -> str:
+        """Try once, and return what went wrong."""
+        pull = partial(self._pull_one, until=until)
+        problem = await undo(self._environment, calls, until - self._clock.monotonic_ns(), before=before, by=pull)
+        if not problem and self._remote:  # a process that was started and is gone has died, which the run must tell
+            return await self._still_gone(injection)
+        return problem
 
     async def _let_go(self, node: str) -> dict[str, str]:
         """Whose process a momentary fault is done with: the undo finds it running, and would hide its death by starting it."""

@@ -27,7 +27,6 @@ from meshkit_chaos.run.live_indicators import NO_LAG, Sight
 from meshkit_chaos.run.machine import State, excused, step
 from meshkit_chaos.run.prerequisites import check_prerequisites
 from meshkit_chaos.run.sampling import FLUSH_EVERY_S, Measuring, SampleOutlet, Sampling
-from meshkit_chaos.run.stalls import watch_stalls
 from meshkit_chaos.run.steadying import Steadying, awaited
 from meshkit_chaos.run.undoing import compared, deployed_anew
 from meshkit_chaos.run.watching import tolerated
@@ -244,7 +243,7 @@ class Engine:
         self._measuring.start(
             self._watch_members,
             lambda: watch_gateway(self._environment, self.fact),
-            lambda: watch_stalls(self._clock, self._append),
+            lambda: self._actor.stalls.watch(self._append),
         )
 
     def _sight_of(self, sampler: Sampling) -> Sight:

@@ -13,10 +13,18 @@ _CHECK_EVERY_NS: Final = 100 * 10**6
 _STALLED_AFTER_NS: Final = 200 * 10**6
 
 
-async def watch_stalls(clock: Clock, note: Callable[[RunnerStalled], object]) -> None:
-    """Record each stall as soon as it is over."""
-    while True:
-        due = clock.monotonic_ns() + _CHECK_EVERY_NS
-        await asyncio.sleep(_CHECK_EVERY_NS / 1e9)
-        if clock.monotonic_ns() - due >= _STALLED_AFTER_NS:
-            note(RunnerStalled(since=due))
+class Stalls:
+    """``total``: for how long the runner has been stalled so far, in ns."""
+
+    def __init__(self, clock: Clock) -> None:
+        self.total = 0
+        self._clock = clock
+
+    async def watch(self, note: Callable[[RunnerStalled], object]) -> None:
+        """Record each stall as soon as it is over."""
+        while True:
+            due = self._clock.monotonic_ns() + _CHECK_EVERY_NS
+            await asyncio.sleep(_CHECK_EVERY_NS / 1e9)
+            if (late := self._clock.monotonic_ns() - due) >= _STALLED_AFTER_NS:
+                self.total += late
+                note(RunnerStalled(since=due))
