@@ -454,6 +454,7 @@ ready: {{http: {{url: "{url}"}}, within: 4s}}
         assert command("recover", "harmed", "--wait", "1m").code == 0
         assert "DIRTY" not in command("env", "status", "harmed").out
         facts = read_facts(tmp_path / "out" / "runs" / "harmed" / "001")
-        assert "node-1 (never ready again)" in {event.node for _, event in facts.of(ev.RevertDone)}
+        harmed = facts.first(ev.FingerprintTaken)[1].members["node-1"].identity
+        assert not Path(f"/proc/{harmed.partition('@')[0]}/cwd").exists(), "the watchdog or `recover` has replaced the process"
     finally:
         assert command("env", "down", "harmed").code == 0
