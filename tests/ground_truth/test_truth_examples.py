@@ -65,6 +65,12 @@ EXAMPLES = {
     ),
     "rolling restart": (case(ROLLING, within("converge", 2), need="all"), "pass"),
     "rolling restart, one slow member": (case(ROLLING, within("recover", 0.4), outage(0, 0, 1.1, "undo")), "fail"),
+    "a restart that outlasts the pause": (case(ROLLING, within("recover", 2), outage(0, 0, 3.4, "undo")), "inconclusive"),
+    "a flapping fault": (case(THRICE, within("recover", 2), outage(0, 0, 5.5)), "pass"),
+    "a late onset after the next fault": (
+        case(TWO, within("converge", 4, onset_within=6, disturbance="optional"), outage(0, 4.5, 2)),
+        "inconclusive",
+    ),
     "a slow start": (case([fault("restart")], within("recover", 5), need="all", boot_time=12), "fail"),
     "a slow stop": (case(ROLLING, within("recover", 2), need="all", stop_time=9), "pass"),
     "errors while a member starts": (

@@ -25,6 +25,7 @@ class Injection:
     at: float
     undo: float
     recovery_from: float
+    restart: bool
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -67,6 +68,8 @@ def expected(objective: Objective, others: Sequence[Objective], truth: Truth) ->
     if len(verdicts) > 1:
         return Expected(None)
     passes = verdicts.pop()
+    if passes and _left_open(objective, others, truth):
+        return Expected(passes)
     robust = all(_in_time(objective, others, truth, margin) == passes for margin in (-far, far))
     return Expected(passes, robust and _visible(objective, others, truth))
 
@@ -131,7 +134,7 @@ def _windows(objective: Objective, others: Sequence[Objective], truth: Truth) ->
         origin = one.recovery_from if "recover" in objective else one.at
         later = [other for other in truth.injections if other.at > origin]
         if "recover" in objective and one != own[-1]:
-            yield one.at, origin, later[0].at, True
+            yield one.at, origin, later[0].at, True  # the next repetition never fails this one
             continue
         ends = [other.at for other in later if other in judged and not _bad_before(truth, other.at)]
         end = min(ends, default=max(truth.watched_until, origin + watch))
@@ -158,6 +161,16 @@ def _in_time(objective: Objective, others: Sequence[Objective], truth: Truth, ma
         if recovered - origin > objective["within"] + margin:
             return False
     return True
+
+
+def _left_open(objective: Objective, others: Sequence[Objective], truth: Truth) -> bool:
+    """Whether a later act came before a member had recovered from its restart, or while a disturbance could still begin."""
+    least = 2 * truth.period + truth.slack
+    for since, origin, end, cut in _windows(objective, others, truth):
+        restarted = "recover" in objective and any(one.restart for one in truth.injections if one.at == since)
+        if cut and (end < origin + objective.get("onset_within", 0) + least or (restarted and _bad_before(truth, end))):
+            return True
+    return False
 
 
 def _visible(objective: Objective, others: Sequence[Objective], truth: Truth) -> bool:

@@ -153,7 +153,15 @@ def _injections(journal: Sequence[Mapping[str, Any]], logs: Mapping[str, list[li
                 float(instant) for word, instant in logs[event["members"][0]] if word == "started" and float(instant) > at
             ]
             recovery_from = starts[0] if starts and event["fault"] != "pause" else undo
-            injections.append(Injection(step=event["node"].partition(".")[0], at=at, undo=undo, recovery_from=recovery_from))
+            injections.append(
+                Injection(
+                    step=event["node"].partition(".")[0],
+                    at=at,
+                    undo=undo,
+                    recovery_from=recovery_from,
+                    restart=recovery_from < undo,
+                )
+            )
     return injections
 
 

@@ -79,7 +79,13 @@ class TrueSystem:
     @property
     def injections(self) -> list[Injection]:
         return [
-            Injection(step=node.partition(".")[0], at=at["injection"], undo=at["undo began"], recovery_from=at["undo"])
+            Injection(
+                step=node.partition(".")[0],
+                at=at["injection"],
+                undo=at["undo began"],
+                recovery_from=at["undo"],
+                restart=at["undo"] < at["undo began"],
+            )
             for node, at in self._times.items()
             if {"injection", "undo began", "undo"} <= at.keys()
         ]

@@ -151,3 +151,13 @@ def test_a_member_without_a_result_matters_only_if_it_decides(
 def test_a_duration_is_not_bad_because_of_the_instrument(trouble: Trouble, latency: float, state: str) -> None:
     """A lookup is left out of the duration, and a stall makes it unknown where it could have crossed the threshold."""
     assert points_of('max(probe_duration_seconds{probe="p"})', "<= 0.1", {"a": (trouble, latency)}) == [state]
+
+
+@pytest.mark.parametrize(
+    ("aggregate", "band", "state"),
+    [("max", "<= 1", "unknown"), ("avg", "<= 0.4", "unknown"), ("max", "<= 0.3", "bad"), ("min", "<= 0.1", "good")],
+)
+def test_the_duration_of_a_timeout_is_a_lower_bound(aggregate: str, band: str, state: str) -> None:
+    """A threshold above the timeout is not met by a member that never answers."""
+    members = {"a": (no_trouble, FROZEN), "b": (no_trouble, 0.01)}
+    assert points_of(f'{aggregate}(probe_duration_seconds{{probe="p"}})', band, members) == [state]

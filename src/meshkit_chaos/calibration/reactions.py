@@ -124,7 +124,7 @@ def _without_data(record: Record, indicator: Indicator, reaction: Reaction, last
 def _described(point: IndicatorPoint, indicator: Indicator) -> str:
     if indicator.alert:
         return "the alert fired" if point.state == "bad" else "the alert did not fire"
-    return f"its value was {point.value:g}, and good is {indicator.band}"
+    return _with_cause(f"its value was {point.value:g}, and good is {indicator.band}", point.reason)
 
 
 def _with_cause(sentence: str, cause: str) -> str:

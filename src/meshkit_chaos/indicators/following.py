@@ -22,7 +22,7 @@ from meshkit_chaos.indicators.duplicate_targets import DuplicateTargets
 from meshkit_chaos.indicators.facts import Facts
 from meshkit_chaos.indicators.hidden_evidence import assess_with_evidence, may_hide_evidence
 from meshkit_chaos.indicators.inputs import source_of, source_of_series, sources_of
-from meshkit_chaos.indicators.probe_rounds import PROBE_DURATION, StalledDurations, despite_missing_results, what_was_received
+from meshkit_chaos.indicators.probe_rounds import PROBE_DURATION, DurationBounds, despite_missing_results, what_was_received
 from meshkit_chaos.indicators.rounds import Attendance, held_during, silence
 from meshkit_chaos.indicators.rule_age import RuleAge
 from meshkit_chaos.indicators.sample_age import SampleAge
@@ -130,7 +130,7 @@ class _Looking:
         self._despite_silence = indicator.alert and fires_despite_silence(evaluator.query)
         self._duplicates = DuplicateTargets(evaluator)
         timed = PROBE_DURATION in evaluator.query.metric_names
-        self._durations = StalledDurations(indicator, evaluator.settings) if timed else None
+        self._durations = DurationBounds(indicator, evaluator.settings) if timed else None
         self._since = first.start
 
     def at(self, storage: Storage, a_round: Round, facts: Facts) -> IndicatorPoint | None:

@@ -7,16 +7,24 @@ from collections.abc import Callable, Sequence
 from statistics import fmean
 from typing import Final
 
+from meshkit_chaos.indicators.assessment import Assessor
 from meshkit_chaos.indicators.rounds import by_cause
 from meshkit_chaos.journal.samples import Round
-from meshkit_chaos.promql import EvaluationSettings, Evaluator, NoData, Storage, label, parse
+from meshkit_chaos.promql import EvaluationSettings, Evaluator, Storage, label, parse
 from meshkit_chaos.promql.selection import latest
 from meshkit_chaos.slo import Goodness, Indicator
 
 PROBE_DURATION: Final = "probe_duration_seconds"
 PROBE_LEAST_DURATION: Final = "probe_least_duration_seconds"
-"""The duration without the time in which the runner was stalled. It is recorded where an indicator reads durations."""
+PROBE_MOST_DURATION: Final = "probe_most_duration_seconds"
+"""The bounds of the member's true response time. They are recorded where an indicator reads durations."""
+NEVER_ANSWERED_S: Final = 1e6
+"""The upper bound after a timeout. Infinity would make every sum and average unknown."""
 
+_DOUBTS: Final = {
+    PROBE_LEAST_DURATION: "the probe's duration includes time in which the runner or a relay was stalled",
+    PROBE_MOST_DURATION: "a probe timed out, so its duration is only a lower bound: raise the probe's `timeout`",
+}
 _NEED: Final = re.compile(r'(max|min|avg)\(probe_success\{probe="([^"]+)"\}\)')
 _AGGREGATES: Final[dict[str, Callable[[Sequence[float]], float]]] = {"max": max, "min": min, "avg": fmean}
 
@@ -38,15 +46,15 @@ def what_was_received(a_round: Round) -> str:
     return by_cause({member: text for member, text in a_round.received.items() if text}, "{members}: {cause}")
 
 
-class StalledDurations:
-    """A probe's duration includes the runner's stalls. This evaluates a query without them, to see whether that matters."""
+class DurationBounds:
+    """A probe's duration includes stalls and ends at the timeout. This checks whether that changes a state."""
 
     def __init__(self, indicator: Indicator, settings: EvaluationSettings) -> None:
-        self._band, self._skip_nan = indicator.band, indicator.missing == "skip"
-        self._evaluator = Evaluator(parse(indicator.query.replace(PROBE_DURATION, PROBE_LEAST_DURATION)), settings)
+        queries = {name: parse(indicator.query.replace(PROBE_DURATION, name)) for name in _DOUBTS}
+        self._assessors = {name: Assessor(indicator, Evaluator(query, settings)) for name, query in queries.items()}
 
     def doubt(self, storage: Storage, tick: int, state: Goodness) -> str:
-        least = self._evaluator.number(storage, tick, skip_nan=self._skip_nan)
-        if isinstance(least, NoData) or self._band.assess(least) in {state, "unknown"}:
-            return ""
-        return "the probe's duration includes time in which the runner or a relay was stalled"
+        for name, assessor in self._assessors.items():
+            if storage.named(name) and assessor.at(storage, tick).state not in {state, "unknown"}:
+                return _DOUBTS[name]
+        return ""

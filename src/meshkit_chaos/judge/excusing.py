@@ -17,6 +17,7 @@ from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.machine_series import MACHINE
 from meshkit_chaos.journal.outages import outages
 from meshkit_chaos.journal.record import Clouded, Record
+from meshkit_chaos.judge.indicators import series_of
 from meshkit_chaos.judge.machine import Shortage, shortages, too_many
 from meshkit_chaos.judge.phrases import listed, say
 from meshkit_chaos.judge.slow_runner import lateness
@@ -55,7 +56,7 @@ def machine_had_enough(record: Record, findings: Iterable[Finding]) -> Iterator[
     """The assumption by its name; nothing where the record says nothing about its machine."""
     rounds, spells = record.samples.rounds_of(MACHINE), shortages(record)
     if not spells and (rounds or record.first(ev.RunnerStalled)) and (late := lateness(record)):
-        held_up = listed(one.id for one in findings if _hangs_on_it(one))
+        held_up = listed(one.id for one in findings if _hangs_on_it(one) and _was_ever_known(record, one.indicator))
         if held_up:
             yield _found("inconclusive", f"{late}, which may be why there is no verdict ({held_up})", hint=_HINT)
         else:
@@ -83,6 +84,12 @@ def _hangs_on_it(found: Finding) -> bool:
     """A failure that stands does not; whatever could not be decided may."""
     undecided = found.verdict in ("inconclusive", "invalid")
     return undecided and (found.about == "objective" or found.id.startswith((_STEADY, _VERIFIED)))
+
+
+def _was_ever_known(record: Record, name: str) -> bool:
+    """An indicator without any data, such as a misspelt metric, is not the runner's fault."""
+    indicators = record.started.plan.scenario.indicators if record.started is not None else ()
+    return any(point.state != "unknown" for one in indicators if one.name == name for point in series_of(record, one))
 
 
 def _found(verdict: VerdictName, sentence: str, *, hint: str = "") -> Finding:

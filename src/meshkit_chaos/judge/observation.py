@@ -25,7 +25,7 @@ class Act:
     """What a time is counted from: an injection, an undo or the start of a process. It came from ``begun`` to ``acknowledged``.
 
     The time until a started member is ready is the member's own. ``since`` is the intent of the injection ``node``, from when
-    a disturbance belongs to it. ``deadline`` ends the window of a repetition that is not the last one of a ``recover``.
+    a disturbance belongs to it. ``repetition`` is the next injection, for a ``recover`` whose fault comes again.
     """
 
     name: str
@@ -34,7 +34,8 @@ class Act:
     begun: int
     acknowledged: int
     seqs: tuple[int, ...]
-    deadline: int | None = None
+    repetition: int | None = None
+    restart: bool = False
 
 
 def observed(record: Record, indicator: Indicator) -> tuple[IndicatorPoint, ...]:
@@ -69,13 +70,13 @@ def acts_of(record: Record, objective: Objective, objectives: Sequence[Objective
 
 
 def _earlier_repetitions(last: Act, windows: Sequence[FaultWindow]) -> Iterator[Act]:
-    """Each repetition of the step is judged until the next injection, so that one slow member of a rolling restart shows."""
+    """Each repetition of the step is judged, so that one slow member of a rolling restart shows."""
     for window in windows:
         if step_of(window.node) != step_of(last.node) or window.node == last.node or isinstance(act := _revert([window]), str):
             continue
         following = [one.intended for one in windows if (window.revert_intended or 0) <= one.intended <= last.begun]
         if following:
-            yield replace(act, deadline=min(following))
+            yield replace(act, repetition=min(following), restart=window.restarts)
 
 
 def act_of(record: Record, objective: Objective) -> Act | str:
@@ -162,5 +163,5 @@ def later_acts(record: Record, act: Act, objective: Objective, objectives: Seque
         judged=tuple(window.intended for window in later if window.node in judged),
         injections=tuple(window.intended for window in later if window.node not in judged),
         undos=tuple(undo for window in struck(record) if (undo := window.revert_intended) is not None and undo > act.begun),
-        deadline=act.deadline,
+        repetition=act.repetition,
     )

@@ -7,8 +7,10 @@ inconclusive: a limit inside the interval, an indicator that never saw the fault
 from __future__ import annotations
 
 import math
+import re
 from collections.abc import Sequence
 from dataclasses import replace
+from typing import Final
 
 from msgspec import structs
 
@@ -22,8 +24,11 @@ from meshkit_chaos.judge.phrases import at_least, at_most, counted, listed, say,
 from meshkit_chaos.judge.slow_runner import undo_delay
 from meshkit_chaos.judge.struck import struck
 from meshkit_chaos.judge.verdict import Finding, Measurement, VerdictName, worst
-from meshkit_chaos.judge.windows import measure
+from meshkit_chaos.judge.windows import interrupted, measure
 from meshkit_chaos.slo import Indicator, Objective
+
+_DURATION: Final = re.compile(r"[\d.]+m?s\b")
+"""Reasons that differ only in a duration are one reason."""
 
 
 def judge_time(record: Record, objective: Objective, indicator: Indicator, objectives: Sequence[Objective] = ()) -> Finding:
@@ -31,9 +36,11 @@ def judge_time(record: Record, objective: Objective, indicator: Indicator, objec
     if objective.within is None:
         return finding(objective, "inconclusive", f"objective {objective.id} has no limit", hint="give it a `within`")
     acts = acts_of(record, objective, objectives)
+    skipped = [act for act in acts if not isinstance(act, str) and _interrupted(record, objective, indicator, act)]
+    acts = tuple(act for act in acts if act not in skipped)
     found = [_judge_from(record, objective, indicator, act=act, objectives=objectives) for act in acts]
     if len(found) == 1 or all(one.measured is None for one in found):
-        return found[0]
+        return _with_skipped(found[0], skipped)
     optional = structs.replace(objective, disturbance="optional")  # another act was seen: the indicator is not blind
     found = [
         one if one.measured is not None else _judge_from(record, optional, indicator, act=act, objectives=objectives)
@@ -42,9 +49,26 @@ def judge_time(record: Record, objective: Objective, indicator: Indicator, objec
     verdict = worst(one.verdict for one in found)
     decisive = max((one for one in found if one.verdict == verdict), key=_length)
     names = listed(act.name for act in acts if not isinstance(act, str))
-    return structs.replace(
-        decisive, hint="; ".join(filter(None, [decisive.hint, f"judged after each of {names}: the worst decides"]))
-    )
+    return _with_skipped(_with_hint(decisive, f"judged after each of {names}: the worst decides"), skipped)
+
+
+def _interrupted(record: Record, objective: Objective, indicator: Indicator, act: Act) -> bool:
+    """A fault that comes again before its limit, such as a flapping link, gave the system no time to recover."""
+    if act.repetition is None or act.restart:
+        return False
+    instants = instants_of(observed(record, indicator), indicator.band)
+    return interrupted(instants, question_of(record, objective, indicator, act), act.repetition)
+
+
+def _with_skipped(found: Finding, skipped: Sequence[Act]) -> Finding:
+    if not skipped:
+        return found
+    nodes = listed(act.node for act in skipped)
+    return structs.replace(found, sentence=f"{found.sentence}; it had not recovered from {nodes} when the fault came again")
+
+
+def _with_hint(found: Finding, hint: str) -> Finding:
+    return structs.replace(found, hint="; ".join(filter(None, [found.hint, hint])))
 
 
 def _length(found: Finding) -> float:
@@ -71,6 +95,8 @@ def _judge_from(
         answer = replace(answer, measurement=structs.replace(answer.measurement, lo=answer.measurement.lo - delay))
     relapsed = question.cut_short and any(point.state == "bad" and point.end > question.ended for point in points)
     told = _measured(objective, act, answer, question=question, points=points, relapsed=relapsed)
+    if told.verdict == "inconclusive" and found.ambiguous:
+        told = structs.replace(told, sentence=f"{told.sentence}; part of that time may belong to a later injection or undo")
     if told.verdict == "fail":
         since, until = answer.measurement.window
         values = bad_values((point for point in points if point.start >= since and point.end <= until), indicator)
@@ -246,4 +272,4 @@ def _undecided(answer: MeasuredInterval, question: Question, points: tuple[Indic
 def unknown_reasons(points: tuple[IndicatorPoint, ...], window: tuple[int, int]) -> str:
     """The distinct reasons why points in a window are unknown, the first few of them."""
     inside = [point for point in points if point.state == "unknown" and point.end >= window[0] and point.start <= window[1]]
-    return listed(dict.fromkeys(point.reason for point in inside))
+    return listed({_DURATION.sub("", point.reason): point.reason for point in inside}.values())

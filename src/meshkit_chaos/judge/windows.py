@@ -21,37 +21,44 @@ class LaterActs:
 
     ``judged`` are injections that an objective of the indicator answers for. The other ``injections`` and the ``undos`` end a
     window only if the indicator recovers from them: a system that stays broken never passes. An undo does so only once the
-    objective has been watched for long enough. ``deadline`` ends the window whatever the indicator was.
+    objective has been watched for long enough. At ``repetition``, the fault of a ``recover`` comes again.
     """
 
     judged: tuple[int, ...] = ()
     injections: tuple[int, ...] = ()
     undos: tuple[int, ...] = ()
-    deadline: int | None = None
+    repetition: int | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Windowed:
-    """``question`` and ``instants`` are those of the longest possible window."""
+    """``question`` and ``instants`` are those of the longest possible window. ``ambiguous``: a shorter one is possible."""
 
     answer: MeasuredInterval | NotSeen
     question: Question
     instants: Sequence[Instant]
+    ambiguous: bool = False
 
 
 def measure(instants: Sequence[Instant], question: Question, later: LaterActs) -> Windowed:
     """The time until recovery, within the window that belongs to the question's act."""
-    if later.deadline is not None:
-        return _until_deadline(instants, question, later.deadline)
     begun, acknowledged = question.origin
     shortest = _end(later, begun + question.watched, question, lambda at: not _certainly_bad(instants, question, at))
     longest = _end(later, acknowledged + question.watched, question, lambda at: _certainly_good(instants, question, at))
+    if later.repetition is not None:  # what the next repetition breaks never fails this one
+        shortest = min(later.repetition, shortest or later.repetition)
     found = _until(instants, question, longest)
     if shortest == longest or isinstance(found.answer, NotSeen):
         return found
     least = _until(instants, question, shortest).answer
     lo = min(found.answer.measurement.lo, 0 if isinstance(least, NotSeen) else least.measurement.lo)
-    return replace(found, answer=replace(found.answer, measurement=structs.replace(found.answer.measurement, lo=lo)))
+    answer = replace(found.answer, measurement=structs.replace(found.answer.measurement, lo=lo))
+    return replace(found, answer=answer, ambiguous=True)
+
+
+def interrupted(instants: Sequence[Instant], question: Question, again: int) -> bool:
+    """Whether the fault came again within the limit, before the indicator was seen to have recovered."""
+    return again - question.origin[0] <= question.limit and not _certainly_good(instants, question, again)
 
 
 def _end(later: LaterActs, watched: int, question: Question, good_at: Callable[[int], bool]) -> int | None:
@@ -72,6 +79,10 @@ def _certainly_good(instants: Sequence[Instant], question: Question, at: int) ->
     before = _before(instants, at)
     if not before or before[-1].state != "good" or before[-1].tick < question.origin[1]:
         return False
+    if at < question.origin[1] + question.onset_within and not any(
+        one.state == "bad" for one in before if one.end >= question.since
+    ):
+        return False  # the disturbance may be still to come
     act = Instant(tick=before[-1].tick, start=at, end=at, state="good")
     return at == question.until or not is_gap(before[-1], act, question.every)
 
@@ -91,14 +102,3 @@ def _until(instants: Sequence[Instant], question: Question, end: int | None) -> 
     if end is not None:
         instants, question = _before(instants, end), replace(question, ended=end, cut_short=True)
     return Windowed(answer=estimate(instants, question), question=question, instants=instants)
-
-
-def _until_deadline(instants: Sequence[Instant], question: Question, deadline: int) -> Windowed:
-    """An outage that lasts until the deadline is measured up to there."""
-    found = _until(instants, question, deadline)
-    if isinstance(found.answer, NotSeen):
-        return found
-    whole = deadline - question.origin[0]
-    if whole <= question.limit and (found.answer.measurement.hi is None or found.answer.measurement.hi > whole):
-        found = replace(found, answer=replace(found.answer, measurement=structs.replace(found.answer.measurement, hi=whole)))
-    return found

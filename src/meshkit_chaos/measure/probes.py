@@ -19,7 +19,7 @@ from typing import Final
 from msgspec import Struct
 
 from meshkit_chaos.clock import Clock
-from meshkit_chaos.indicators.probe_rounds import PROBE_DURATION, PROBE_LEAST_DURATION
+from meshkit_chaos.indicators.probe_rounds import NEVER_ANSWERED_S, PROBE_DURATION, PROBE_LEAST_DURATION, PROBE_MOST_DURATION
 from meshkit_chaos.journal.recorder import Sample
 from meshkit_chaos.journal.samples import Round
 from meshkit_chaos.measure.scrape import OnRound
@@ -72,7 +72,7 @@ class _Pending:
 class Prober:
     """Open-loop rounds of one probe; given out in the order of their ticks, each once all its answers are in.
 
-    With ``timed``, stalls are measured precisely, and each duration is recorded with its lower bound.
+    With ``timed``, stalls are measured precisely, and each duration is recorded with its bounds.
     """
 
     def __init__(
@@ -212,14 +212,16 @@ class Prober:
         self.hasten(wanted=self._hastened)
 
     def _samples(self, member: str, answer: _Answer) -> list[Sample]:
-        success, duration, least, value = self._series[member]
+        success, duration, least, most, value = self._series[member]
         samples = [(success, float(answer.result.ok)), (duration, round(answer.most, 9))]
-        samples += [(least, round(answer.least, 9))] if self._timed else []
+        if self._timed:
+            timed_out = not answer.result.ok and answer.most > 0.99 * self._probe.timeout.seconds
+            samples += [(least, round(answer.least, 9)), (most, NEVER_ANSWERED_S if timed_out else round(answer.most, 9))]
         return samples if answer.result.value is None else [*samples, (value, answer.result.value)]
 
 
 def _series_of(probe: str, member: str) -> tuple[Labels, ...]:
-    names = ("probe_success", PROBE_DURATION, PROBE_LEAST_DURATION, PROBE_VALUE)
+    names = ("probe_success", PROBE_DURATION, PROBE_LEAST_DURATION, PROBE_MOST_DURATION, PROBE_VALUE)
     return tuple(labels_of(name, {"probe": probe, "member": member}) for name in names)
 
 
