@@ -21,7 +21,7 @@ from meshkit_chaos.indicators.counters import Counters, CounterSpan
 from meshkit_chaos.indicators.duplicate_targets import DuplicateTargets
 from meshkit_chaos.indicators.facts import Facts
 from meshkit_chaos.indicators.hidden_evidence import assess_with_evidence, may_hide_evidence
-from meshkit_chaos.indicators.inputs import source_of, source_of_series, sources_of
+from meshkit_chaos.indicators.inputs import SCRAPE, source_of, source_of_series, sources_of
 from meshkit_chaos.indicators.probe_rounds import PROBE_DURATION, DurationBounds, despite_missing_results, what_was_received
 from meshkit_chaos.indicators.rounds import Attendance, held_during, silence
 from meshkit_chaos.indicators.rule_age import RuleAge
@@ -41,6 +41,7 @@ class IndicatorPoint(Struct, frozen=True, kw_only=True):
     ``tick`` is when the round was due, ``start`` when its first request left (for a span: that of the earlier round; where the
     query reads other sources too: that of their rounds), ``end`` when its last answer came. ``value`` is the query's value, for
     a span the increase of the counter. ``reason`` says why a point is unknown, or what made it bad.
+    ``lost``: it is unknown because a probe had trouble in the instrument.
     """
 
     tick: int
@@ -49,6 +50,13 @@ class IndicatorPoint(Struct, frozen=True, kw_only=True):
     value: float | None
     state: Goodness
     reason: str = ""
+    lost: bool = False
+
+
+def without_lost(points: Sequence[IndicatorPoint]) -> Sequence[IndicatorPoint]:
+    """For a baseline, a round that the instrument lost is a missing round. If hardly any is left, they all show why."""
+    kept = [point for point in points if not point.lost]
+    return kept if len(kept) >= 2 else points
 
 
 class Sampled(Storage, Protocol):
@@ -182,7 +190,10 @@ def _point(a_round: Round, found: Assessment) -> IndicatorPoint:
 
 
 def unknown(a_round: Round, reason: str) -> IndicatorPoint:
-    return IndicatorPoint(tick=a_round.tick, start=a_round.start, end=a_round.end, value=None, state="unknown", reason=reason)
+    lost = a_round.source != SCRAPE and bool(a_round.failed)
+    return IndicatorPoint(
+        tick=a_round.tick, start=a_round.start, end=a_round.end, value=None, state="unknown", reason=reason, lost=lost
+    )
 
 
 def _classified(span: CounterSpan, band: Band) -> IndicatorPoint:

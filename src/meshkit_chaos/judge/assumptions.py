@@ -12,6 +12,7 @@ from dataclasses import replace
 
 from meshkit_chaos.faults import CATALOGUE
 from meshkit_chaos.indicators import IndicatorPoint
+from meshkit_chaos.indicators.following import without_lost
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.record import FaultWindow, PhaseSpan, Record, fault_windows, phase_spans
 from meshkit_chaos.judge.estimator import missing_rounds
@@ -114,7 +115,7 @@ def _checks(record: Record, span: PhaseSpan) -> list[tuple[int, ev.SteadyStateCh
 
 
 def _steady(record: Record, scenario: Scenario, indicator: Indicator, span: PhaseSpan) -> Finding:
-    points = [point for point in series_of(record, indicator) if point.start >= span.start and point.end <= span.end]
+    points = without_lost([one for one in series_of(record, indicator) if one.start >= span.start and one.end <= span.end])
     checked = [(seq, event) for seq, event in _checks(record, span) if event.indicator == indicator.name]
     evidence = (span.seq, *(seq for seq, _ in checked))
     refused = next((event.detail for _, event in checked if not event.held), "")

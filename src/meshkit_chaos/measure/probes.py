@@ -41,7 +41,6 @@ _CLOSEST_NS: Final = 50 * 10**6
 """Closer looks would be felt: a member that does not accept just now has a queue of connections, and clients wait in it too."""
 _HASTENED_CHECKS: Final = 8
 """So many checks of one member at most are outstanding because the probe runs more often."""
-_MOST_OUTSTANDING: Final = 256
 
 
 class _Answer(Struct, frozen=True, kw_only=True):
@@ -83,9 +82,11 @@ class Prober:
         check: RunCheck,
         clock: Clock,
         on_round: OnRound,
-        max_outstanding: int = _MOST_OUTSTANDING,
+        max_outstanding: int | None = None,
         timed: bool = False,
     ) -> None:
+        if max_outstanding is None:  # enough for a member that hangs
+            max_outstanding = 2 * _HASTENED_CHECKS + probe.timeout.ns // max(1, probe.every.ns)
         if probe.timeout <= Duration(0) or max_outstanding < 1:
             raise ValueError(
                 f"the probe {probe.name!r} has time-out {probe.timeout} and at most {max_outstanding} checks outstanding;"

@@ -28,6 +28,7 @@ _JITTER_S: Final = 0.003
 _NEARLY_OVER: Final = 0.75
 
 _current: ContextVar[Stopwatch | None] = ContextVar("stopwatch", default=None)
+_pings: dict[tuple[asyncio.AbstractEventLoop, str], asyncio.Task[str]] = {}
 
 
 class Stopwatch:
@@ -142,12 +143,9 @@ class Stopwatch:
     async def _ping(self, ping: Ping) -> None:
         """A silent member and a hung relay look alike, so a slow request counts only once the relay has answered."""
         _current.set(None)
-        try:
-            await ping()
-        except Exception as error:  # noqa: BLE001  # whatever is wrong with the relay, it is not the member
-            self._end(f"{self._waiting_for} failed: {error}")
-            return
-        if self.running:
+        if problem := await asyncio.shield(_shared_ping(self._waiting_for, ping)):
+            self._end(f"{self._waiting_for} {problem}")
+        elif self.running:
             self._account()
             self._pinging, self._waiting_for = None, ""
             self._timer = self._next_step()
@@ -177,6 +175,26 @@ class Stopwatch:
 
     def note_relay(self, name: str, ping: Ping) -> None:
         self._relay = (name, ping)
+
+
+def _shared_ping(relay: str, ping: Ping) -> asyncio.Task[str]:
+    """Requests share one ping at a time, so that a slow relay does not get more work. It returns what is wrong, if anything."""
+
+    async def once() -> str:
+        try:
+            async with asyncio.timeout(LONGEST_PAUSE_S):
+                await ping()
+        except TimeoutError:
+            return "did not answer in time"
+        except Exception as error:  # noqa: BLE001  # whatever is wrong with the relay, it is not the member
+            return f"failed: {error}"
+        return ""
+
+    key = (asyncio.get_running_loop(), relay)
+    if key not in _pings:
+        _pings[key] = asyncio.create_task(once())
+        _pings[key].add_done_callback(lambda _: _pings.pop(key))
+    return _pings[key]
 
 
 class MemberTimeout:

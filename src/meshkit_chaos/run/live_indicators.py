@@ -8,12 +8,13 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from itertools import takewhile
+from itertools import pairwise, takewhile
 from typing import Final, Literal, Protocol
 
 from msgspec.structs import replace
 
 from meshkit_chaos.indicators import SCRAPE, Facts, Follower, IndicatorPoint, Sampled, probes_of
+from meshkit_chaos.indicators.following import without_lost
 from meshkit_chaos.indicators.rounds import held_during
 from meshkit_chaos.journal.samples import Round
 from meshkit_chaos.measure.watch import IndicatorReading, Watch
@@ -175,13 +176,14 @@ class Sight:
         return False
 
     def _good_since(self, indicator: str, since: int) -> bool:
-        return all(
-            point.state == "good" for point in takewhile(lambda one: one.start >= since, reversed(self.points[indicator]))
-        )
+        """A single lost round hides no outage."""
+        seen = list(takewhile(lambda one: one.start >= since, reversed(self.points[indicator])))
+        return all(one.state == "good" or one.lost for one in seen) and not any(a.lost and b.lost for a, b in pairwise(seen))
 
     def good_since(self, indicator: str, since: int, *, least: int = 2) -> tuple[bool, str]:
         """Whether every round since an instant was good, of which there must be ``least``."""
-        seen = [point for point in self.points[indicator] if point.start >= since]
+        seen: Sequence[IndicatorPoint] = [point for point in self.points[indicator] if point.start >= since]
+        seen = without_lost(seen) if least else seen
         wrong = next((point for point in seen if point.state != "good"), None)
         if wrong is not None:
             return False, f"{indicator} was {wrong.state}: {reading_of(self._indicators[indicator], wrong).detail}"
