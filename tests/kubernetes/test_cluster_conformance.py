@@ -55,7 +55,8 @@ def case_in(folder: Path, mesh: str = "statefulset", fault: str = "") -> kit.Cas
             await elsewhere_main.main(folder / environment.marker, encode(calls))
 
     parameters = STEPS.get(fault, {}).get("with", {})
-    return kit.Case(open=opened, fault=CATALOGUE.get(fault), parameters=parameters, elsewhere=elsewhere, tolls=False)
+    tolls = fault.endswith("-pressure")  # packets are not counted
+    return kit.Case(open=opened, fault=CATALOGUE.get(fault), parameters=parameters, elsewhere=elsewhere, tolls=tolls)
 
 
 @pytest.mark.parametrize("check", kit.checks(case_in(Path())), ids=str)

@@ -92,8 +92,11 @@ async def test_a_scenario_of_the_pack(tmp_path: Path, keys: Object, file: str, n
 async def test_a_lever_that_the_pack_does_not_pull(tmp_path: Path, keys: Object, fault: str, more: Object) -> None:
     """It bites and is undone."""
     document(tmp_path, **keys | more)
-    until_measured = [{"wait": "90s"}] if fault == "memory-pressure" else []
-    scenarios(tmp_path, trial=[*until_measured, STEPS[fault]])
+    tight = {
+        "cpu-pressure": {"with": {"share": "1%"}, "hold": "6s"},
+        "memory-pressure": {"with": {"left": "512kb"}, "hold": "30s"},
+    }
+    scenarios(tmp_path, trial=[STEPS[fault] | tight.get(fault, {})])
     await run_there(tmp_path)
 
 

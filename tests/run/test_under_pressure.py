@@ -11,6 +11,7 @@ from virtual_runs import Staged, document, run_virtual, scenario_text
 
 from meshkit_chaos.environments.kinds.simulated.environment import Misbehaviour
 from meshkit_chaos.faults import LeverName
+from meshkit_chaos.faults.conditions import NOT_MEASURED
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.judge.judge import judge
 from meshkit_chaos.judge.machine import shortages
@@ -143,4 +144,15 @@ def test_an_unproved_toll_hides_no_failure_where_nothing_counts_it(
     toll, seen = list(record.of(ev.EffectObserved))[-1]
     unproved = structs.replace(toll, event=structs.replace(seen, bit=False))
     entries = tuple(unproved if entry is toll else entry for entry in record.entries)
+    assert judge(replace(record, entries=entries)).verdict == verdict
+
+
+@pytest.mark.parametrize(("target", "verdict"), [("role: leader", "fail"), ("not_role: leader, count: 1", "inconclusive")])
+def test_a_limit_that_was_not_measured_gives_no_pass_and_hides_no_failure(tmp_path: Path, target: str, verdict: str) -> None:
+    """As on Kubernetes without the helper pod."""
+    steps = f"[{{fault: memory-pressure, with: {{left: 64kb}}, target: {{{target}}}, hold: 5s}}]"
+    record = run_virtual(tmp_path, document(scenario_text(steps=steps, objectives="[{stay: one-leader, during: hold}]"))).record
+    toll, seen = list(record.of(ev.EffectObserved))[-1]
+    unmeasured = structs.replace(toll, event=structs.replace(seen, bit=False, detail=f"{NOT_MEASURED}no helper"))
+    entries = tuple(unmeasured if entry is toll else entry for entry in record.entries)
     assert judge(replace(record, entries=entries)).verdict == verdict

@@ -330,6 +330,8 @@ def plan_command(
     driver = driver_of(described)
     refusals += driver.obstacles(described) if plans else ()
     refusals += dict.fromkeys(reason for plan in plans for reason in driver.lacking(plan))
+    for warning in driver.warnings(plans) if plans else ():
+        say(f"warning: {warning}")
     if form == "json":
         click.echo(json_text({"plans": [builtins(plan) for plan in plans], "cannot_run": refusals}))
     else:

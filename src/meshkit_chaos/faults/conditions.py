@@ -32,6 +32,8 @@ REFUSAL: Final = "OpenSSL's reason against it"
 """Figures of a certificate: 1 where it is served, and the number of the reason why clients refuse it, 0 where they do not."""
 UNOBSERVABLE: Final = "unobservable"
 """A reading with this figure is evidence neither for nor against the condition, as when its check got no answer."""
+NOT_MEASURED: Final = "its use of the limit could not be measured: "
+"""Begins the detail of a toll that is neither proved nor disproved."""
 
 
 class DescriptorLimit(Struct, frozen=True, kw_only=True, tag_field="condition", tag="limit-descriptors"):
@@ -143,3 +145,5 @@ class Reading(Struct, frozen=True, kw_only=True):
 
     lever: ConditionName
     figures: dict[str, float] = {}
+    unmeasured: str = ""
+    """Why the figures cannot show whether the member met the limit; empty if they can."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from meshkit_chaos.faults.conditions import CpuLimit, DescriptorLimit, DiskFill, IoLimit, MemoryLimit, Reading
+from meshkit_chaos.faults.conditions import NOT_MEASURED, CpuLimit, DescriptorLimit, DiskFill, IoLimit, MemoryLimit, Reading
 from meshkit_chaos.faults.fault import Aim, Fault
 from meshkit_chaos.faults.imposing import imposed, imposing, lifting
 from meshkit_chaos.faults.parameters import Parameter, size_text
@@ -73,6 +73,8 @@ def _limited(aim: Aim, reading: Reading) -> str | None:
 
 
 def _starved(aim: Aim, reading: Reading) -> str | None:
+    if reading.unmeasured:
+        return NOT_MEASURED + reading.unmeasured
     got, seconds, share = reading.figures["share"], reading.figures["seconds"], aim.ratio("share").value
     if got * seconds > share * (seconds + _SLACK_S) + 0.01:
         return f"it got {got:.1%} of a processor, more than {aim.text('share')}"
@@ -167,6 +169,8 @@ def _short_of_memory(aim: Aim, reading: Reading) -> str | None:
     del aim
     if reading.figures["times at the limit"]:
         return None
+    if reading.unmeasured:
+        return NOT_MEASURED + reading.unmeasured
     return "it never came to its limit: it wanted no more memory than that; leave it less"
 
 

@@ -52,11 +52,11 @@ class MemberProof:
 
 
 class InjectionProof:
-    """The evidence for one injection. ``tolls`` is False if the environment cannot measure tolls."""
+    """The evidence for one injection. ``tolls`` is False if the environment cannot count the packets of link faults."""
 
     def __init__(self, fault: Fault, aim: Aim, before: States, *, tolls: bool = True) -> None:
         self.fault, self.aim = fault, aim
-        self.toll = fault.toll if tolls else None
+        self.toll = fault.toll if tolls or "shape" not in fault.pulls else None
         self.members = {member: MemberProof(no_toll=_NOT_OBSERVED if self.toll else "") for member in aim.targets}
         self._before = dict(before)
 

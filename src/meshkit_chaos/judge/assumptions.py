@@ -11,6 +11,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from meshkit_chaos.faults import CATALOGUE
+from meshkit_chaos.faults.conditions import NOT_MEASURED
 from meshkit_chaos.indicators import IndicatorPoint
 from meshkit_chaos.indicators.following import without_lost
 from meshkit_chaos.journal import events as ev
@@ -229,7 +230,7 @@ def _bit(record: Record, node: InjectNode, window: FaultWindow | None) -> Findin
     blunt = [event for _, event in seen if not event.bit]
     if blunt:
         told = listed(f"{event.member}: {event.detail}" for event in blunt)
-        if _toll_may_be_missed(record, window):
+        if all(event.detail.startswith(NOT_MEASURED) for event in blunt) or _toll_may_be_missed(record, window):
             return assumption(name, "inconclusive", f"{node.step.fault} ({node.id}) is not proved on {told}", evidence)
         return assumption(name, "invalid", f"the fault did not bite: {node.step.fault} ({node.id}) on {told}", evidence)
     unseen = sorted(set(window.members) - {event.member for _, event in seen})

@@ -113,6 +113,10 @@ class Driver:
         """Why faults of a plan are not possible here, although the document allows them."""
         return ()
 
+    def warnings(self, plans: Sequence[Plan]) -> Iterable[str]:
+        """What lets these plans (at least one) run here, but may keep them from passing."""
+        return ()
+
     def missing_programs(self, state: EnvironmentState) -> tuple[str, ...]:
         """What this machine lacks to undo faults on a registered mesh."""
         return ()

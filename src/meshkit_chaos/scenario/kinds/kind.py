@@ -29,7 +29,7 @@ class EnvironmentKind:
     restarts_unready = False
     """Recovery may kill and start a member that runs but never gets ready after its fault."""
     tells_tolls = True
-    """It can count what a fault cost, such as packets. If not, a fault has bitten when it was in force all along."""
+    """It can count the packets that a link fault hit. If not, such a fault took effect if it was in force all along."""
     look_every_s = 0.5
     """Seconds between two looks for members that died by themselves."""
     teardown_within = Duration(10 * 10**9)

@@ -19,10 +19,10 @@ from meshkit_chaos.environments.kinds.kubernetes.environment import KubernetesEn
 from meshkit_chaos.environments.kinds.kubernetes.locating import mesh_of, new_state
 from meshkit_chaos.environments.kinds.kubernetes.logs import collect_pod_logs
 from meshkit_chaos.environments.kinds.kubernetes.manifests import placed_manifests, read_manifests
-from meshkit_chaos.environments.kinds.kubernetes.needs import needs_of
+from meshkit_chaos.environments.kinds.kubernetes.needs import OF_LIMITS, needs_of
 from meshkit_chaos.environments.kinds.kubernetes.own_namespace import delete_namespace
 from meshkit_chaos.environments.kinds.kubernetes.pods import WorkloadPods
-from meshkit_chaos.environments.kinds.kubernetes.preflight import cluster_lacks, mesh_lacks
+from meshkit_chaos.environments.kinds.kubernetes.preflight import cannot_meter, cluster_lacks, mesh_lacks
 from meshkit_chaos.environments.kinds.kubernetes.roles import access_documents, right_to_create
 from meshkit_chaos.environments.secrets import Secrets
 from meshkit_chaos.environments.state import EnvironmentState, save_state
@@ -73,6 +73,12 @@ class KubernetesDriver(Driver):
         except (CannotRun, EnvironmentProblem) as error:
             return [f"{error.message} ({error.hint})" if error.hint else error.message]
 
+    def warnings(self, plans: Sequence[Plan]) -> list[str]:
+        try:
+            return asyncio.run(_warnings(plans))
+        except (CannotRun, EnvironmentProblem):
+            return []  # ``lacking`` reports a cluster that cannot be reached
+
     def runner_needs(self, description: EnvironmentDescription) -> Iterator[str]:
         yield "the job needs a kubeconfig in KUBECONFIG and a way to the API server: --matrix gives it both"
 
@@ -107,6 +113,17 @@ async def _lacking(plan: Plan) -> list[str]:
             await placed_manifests(api, mesh, needs, count=len(members))
             return reasons
         return reasons or await mesh_lacks(api, mesh, WorkloadPods(api, mesh, members=members, folder=None), needs)
+
+
+async def _warnings(plans: Sequence[Plan]) -> list[str]:
+    description = plans[0].environment
+    mesh = mesh_of(description)
+    needs = needs_of(description, mesh, [plan.scenario for plan in plans])
+    if not (faults := " and ".join(need.value for need in OF_LIMITS if need in needs)):
+        return []
+    async with _cluster_of(mesh) as api:
+        why = await cannot_meter(api, mesh)
+    return [f"{faults} cannot be measured, so a run in which the member survives cannot pass: {why}"] if why else []
 
 
 DRIVER: Final = KubernetesDriver()

@@ -168,6 +168,7 @@ class KubernetesEnvironment:
     async def close(self) -> None:
         with contextlib.suppress(EnvironmentProblem):  # the Lease then expires, and the next one to come cleans up
             await self.scope.lease.give_back(self._levers.undo_all)
+        await self._levers.close()
         await self._asking.close()
         await self.scope.api.close()
 

@@ -32,6 +32,7 @@ class ClusterNeed(Enum):
     PAUSE = "pause"
     CPU = "cpu-pressure"
     MEMORY = "memory-pressure"
+    METERING = "measuring cpu-pressure and memory-pressure"
     DEPLOYING = "deploy"
 
 
@@ -46,6 +47,7 @@ class AccessRight(NamedTuple):
 
 
 OF_CHAOS_MESH: Final = (ClusterNeed.CRASH, ClusterNeed.HOLD, ClusterNeed.LINKS)
+OF_LIMITS: Final = (ClusterNeed.CPU, ClusterNeed.MEMORY)
 _CHAOS: Final = POD_CHAOS.group
 _REPLACING: Final = ("", "pods", "delete")
 """Also the way out where Chaos Mesh cannot take a fault back."""
@@ -67,6 +69,7 @@ _RIGHTS: Final = {
     ClusterNeed.PAUSE: [("", "pods", "create get watch delete"), ("", "pods/log", "get")],
     ClusterNeed.CPU: [("", "pods/resize", "patch")],
     ClusterNeed.MEMORY: [("", "pods/resize", "patch"), (POD_METRICS.group, "pods", "get")],
+    ClusterNeed.METERING: [("", "pods", "create get delete"), ("", "pods/log", "get")],
     ClusterNeed.DEPLOYING: [
         ("", "namespaces", "create get list watch delete"),
         ("", "pods/log", "get"),
@@ -83,7 +86,7 @@ _OF_LEVERS: Final = {
 
 
 def rights_for(need: ClusterNeed, mesh: KubernetesMesh) -> Iterator[AccessRight]:
-    namespace = mesh.helper_namespace if need is ClusterNeed.PAUSE else mesh.namespace
+    namespace = mesh.helper_namespace if need in {ClusterNeed.PAUSE, ClusterNeed.METERING} else mesh.namespace
     for group, resource, verbs in _RIGHTS[need]:
         name = mesh.workload if group == "apps" else ""
         yield from (
@@ -102,6 +105,8 @@ def needs_of(description: EnvironmentDescription, mesh: KubernetesMesh, scenario
         found.update(_of_faults(scenario, mesh))
         checks += [indicator.probe.check for indicator in scenario.indicators if indicator.probe]
         checks += [one.check for one in scenario.prerequisites if isinstance(one, CheckPrerequisite)]
+    if mesh.pause_helper is not None and found.intersection(OF_LIMITS):
+        found.add(ClusterNeed.METERING)
     if mesh.reach != "direct":
         found.update(_to_ask(check, mesh) for check in checks if isinstance(check, HttpCheck | TcpCheck))
     return [need for need in ClusterNeed if need in found]

@@ -16,6 +16,7 @@ from meshkit_chaos.environments.kinds.kubernetes.client.resources import (
 )
 from meshkit_chaos.environments.kinds.kubernetes.levers.chaos_objects import selecting
 from meshkit_chaos.environments.kinds.kubernetes.levers.limits import cannot_limit
+from meshkit_chaos.environments.kinds.kubernetes.levers.metering import NO_IMAGE, meter_pod
 from meshkit_chaos.environments.kinds.kubernetes.levers.pausing import helper_pod
 from meshkit_chaos.environments.kinds.kubernetes.levers.scope import side_by_side
 from meshkit_chaos.environments.kinds.kubernetes.needs import OF_CHAOS_MESH, AccessRight, ClusterNeed, rights_for
@@ -31,13 +32,38 @@ async def cluster_lacks(api: KubeApi, mesh: KubernetesMesh, needs: Collection[Cl
     resizes = ClusterNeed.CPU in needs or ClusterNeed.MEMORY in needs
     if resizes and all(one["name"] != "pods/resize" for one in await api.served(PODS.version)):
         reasons.append("this cluster cannot resize pods in place (Kubernetes 1.33): cpu-pressure and memory-pressure need that")
-    if ClusterNeed.MEMORY in needs and not await api.served(POD_METRICS.version):
-        reasons.append("metrics-server is not installed: memory-pressure needs it to know how much a member uses")
+    if ClusterNeed.MEMORY in needs and not await api.served(POD_METRICS.version) and (why := await cannot_meter(api, mesh)):
+        reasons.append(f"metrics-server is not installed: memory-pressure needs it or the helper to read memory use ({why})")
+    if denied := await _denied(api, mesh, [need for need in needs if need is not ClusterNeed.METERING]):
+        reasons.append(denied)
+    return reasons
+
+
+async def cannot_meter(api: KubeApi, mesh: KubernetesMesh) -> str:
+    """Why the helper pod that measures limits cannot run; empty if it can. A run starts without it, but cannot pass."""
+    if mesh.pause_helper is None:
+        return NO_IMAGE
+    if denied := await _denied(api, mesh, [ClusterNeed.METERING]):
+        return denied
+    if not mesh.helper_namespace:  # the run's own namespace does not exist yet
+        return ""
+    trial = meter_pod({"name": "meshkit-chaos-trial"}, image=mesh.pause_helper.image, node="any", pod_uid="0")
+    return await _not_admitted(api, "the helper that measures", PODS.path(mesh.helper_namespace), trial)
+
+
+async def _denied(api: KubeApi, mesh: KubernetesMesh, needs: Collection[ClusterNeed]) -> str:
     wanted = list(dict.fromkeys(right for need in needs for right in rights_for(need, mesh)))
     allowed = await side_by_side(_may(api, right) for right in wanted)
-    if denied := [right for right, may in zip(wanted, allowed, strict=True) if not may]:
-        reasons.append(f"this user may not {_in_words(denied)} (`meshkit-chaos env rbac` prints the roles)")
-    return reasons
+    denied = [right for right, may in zip(wanted, allowed, strict=True) if not may]
+    return f"this user may not {_in_words(denied)} (`meshkit-chaos env rbac` prints the roles)" if denied else ""
+
+
+async def _not_admitted(api: KubeApi, what: str, path: str, trial: Object) -> str:
+    try:
+        await api.create(path, trial, DRY_RUN)
+    except ApiRefusal as refusal:
+        return f"the cluster does not admit {what}: {refusal.said} ({refusal.hint})".removesuffix(" ()")
+    return ""
 
 
 async def _may(api: KubeApi, right: AccessRight) -> bool:
@@ -64,12 +90,7 @@ async def mesh_lacks(api: KubeApi, mesh: KubernetesMesh, pods: WorkloadPods, nee
     running = (await pods.look()).values()
     for need, resource in ((ClusterNeed.CPU, "cpu"), (ClusterNeed.MEMORY, "memory")):
         reasons += {f"{need.value}: {why}" for pod in running if need in needs and (why := cannot_limit(pod.spec, resource))}
-    for what, path, trial in _trials(mesh, needs):
-        try:
-            await api.create(path, trial, DRY_RUN)
-        except ApiRefusal as refusal:
-            reasons.append(f"the cluster does not admit {what}: {refusal.said} ({refusal.hint})".removesuffix(" ()"))
-    return reasons
+    return reasons + [why for trial in _trials(mesh, needs) if (why := await _not_admitted(api, *trial))]
 
 
 def _trials(mesh: KubernetesMesh, needs: Collection[ClusterNeed]) -> Iterator[tuple[str, str, Object]]:

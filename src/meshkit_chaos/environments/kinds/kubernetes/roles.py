@@ -11,6 +11,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Final
 
 from meshkit_chaos.environments.kinds.kubernetes.client.resources import POD_CHAOS, Object
+from meshkit_chaos.environments.kinds.kubernetes.levers.metering import CGROUPS, METER_SCRIPT, MOUNTED_AT, NOBODY
 from meshkit_chaos.environments.kinds.kubernetes.levers.pausing import SCRIPT
 from meshkit_chaos.environments.kinds.kubernetes.needs import OF_CHAOS_MESH, AccessRight, ClusterNeed, rights_for
 from meshkit_chaos.environments.kinds.kubernetes.own_namespace import NAMESPACE_PREFIX
@@ -18,6 +19,9 @@ from meshkit_chaos.scenario.kinds.kubernetes.settings import KubernetesMesh
 
 _RBAC: Final = "rbac.authorization.k8s.io"
 _ADMISSION: Final = "admissionregistration.k8s.io/v1"
+_NO_EXTRAS: Final = " && ".join(
+    f"!has(c.{key})" for key in ("env", "envFrom", "lifecycle", "livenessProbe", "readinessProbe", "startupProbe")
+)
 _OF_FAULTS: Final = {
     "a fault names its pods, and only those of its own namespace": (
         "([object.spec.selector] + (has(object.spec.target) ? [object.spec.target.selector] : [])).all(s, "
@@ -66,11 +70,11 @@ def _policies(mesh: KubernetesMesh, needs: Collection[ClusterNeed]) -> Iterator[
     """Of each: the end of its name, which requests it is about, and what it demands of them."""
     if any(need in needs for need in OF_CHAOS_MESH):
         yield "faults", {"apiGroups": [POD_CHAOS.group], "resources": ["*"], "operations": ["CREATE", "UPDATE"]}, _OF_FAULTS
-    if ClusterNeed.PAUSE in needs and mesh.pause_helper is not None:
+    if (ClusterNeed.PAUSE in needs or ClusterNeed.METERING in needs) and mesh.pause_helper is not None:
         yield (
             "helper",
             {"apiGroups": [""], "resources": ["pods"], "operations": ["CREATE"]},
-            _of_helper(mesh.pause_helper.image),
+            _of_helpers(mesh.pause_helper.image, needs),
         )
     if mesh.deploy is not None:
         own = f"(request.kind.kind == 'Namespace' ? request.name : request.namespace).startsWith('{NAMESPACE_PREFIX}')"
@@ -80,9 +84,31 @@ def _policies(mesh: KubernetesMesh, needs: Collection[ClusterNeed]) -> Iterator[
         yield "namespaces", everything, {"a run changes only the namespaces of runs": own}
 
 
-def _of_helper(image: str) -> dict[str, str]:
+def _of_helpers(image: str, needs: Collection[ClusterNeed]) -> dict[str, str]:
+    """A pod must be exactly the helper that measures, or exactly the helper that pauses."""
+    if ClusterNeed.METERING not in needs:
+        return _of_pause_helper(image)
+    meter = _is_meter(image)
+    if ClusterNeed.PAUSE not in needs:
+        return {"only the helper that measures; after an upgrade, apply `meshkit-chaos env rbac` again": meter}
+    return {message: f"({meter}) || ({demand})" for message, demand in _of_pause_helper(image).items()}
+
+
+def _is_meter(image: str) -> str:
+    command = json.dumps(["sh", "-c", METER_SCRIPT])
+    return (
+        "!has(object.spec.hostPID) && !has(object.spec.hostNetwork) && !has(object.spec.initContainers) "
+        f"&& has(object.spec.volumes) && object.spec.volumes.all(v, has(v.hostPath) && v.hostPath.path == '{CGROUPS}') "
+        f"&& object.spec.containers.all(c, c.image == {json.dumps(image)} && size(c.command) == 5 && !has(c.args) "
+        f"&& [c.command[0], c.command[1], c.command[2]] == {command} "
+        f"&& c.volumeMounts.all(m, m.mountPath == '{MOUNTED_AT}' && has(m.readOnly) && m.readOnly) "
+        f"&& c.securityContext.runAsUser == {NOBODY} && !has(c.securityContext.privileged) "
+        f"&& !has(c.securityContext.capabilities.add) && {_NO_EXTRAS})"
+    )
+
+
+def _of_pause_helper(image: str) -> dict[str, str]:
     command = json.dumps(["sh", "-c", SCRIPT])
-    absent = ("env", "envFrom", "lifecycle", "livenessProbe", "readinessProbe", "startupProbe")
     return {
         "only the helper that pauses; after an upgrade, apply `meshkit-chaos env rbac` again": (
             f"object.spec.containers.all(c, c.image == {json.dumps(image)} "
@@ -91,7 +117,7 @@ def _of_helper(image: str) -> dict[str, str]:
         "the helper has the capability KILL and nothing else": (
             "!has(object.spec.volumes) && !has(object.spec.initContainers) && !has(object.spec.hostNetwork) "
             "&& object.spec.containers.all(c, !has(c.securityContext.privileged) "
-            f"&& c.securityContext.capabilities.add == ['KILL'] && {' && '.join(f'!has(c.{key})' for key in absent)})"
+            f"&& c.securityContext.capabilities.add == ['KILL'] && {_NO_EXTRAS})"
         ),
     }
 

@@ -125,6 +125,8 @@ async def admit(one: Object, behaviour: ClusterBehaviour) -> None:
     check_schema(one)
     if behaviour.baseline and at(one, "spec.hostPID"):
         raise StatusFailure(403, "Forbidden", 'the pod violates PodSecurity "baseline:latest": hostPID=true')
+    if behaviour.baseline and any("hostPath" in volume for volume in at(one, "spec.volumes", ())):
+        raise StatusFailure(403, "Forbidden", 'the pod violates PodSecurity "baseline:latest": hostPath volumes')
     if one["apiVersion"] != POD_CHAOS.version:
         return
     if behaviour.chaos_mesh == "webhook down":

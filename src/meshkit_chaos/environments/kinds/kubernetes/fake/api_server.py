@@ -11,7 +11,7 @@ from typing import Final
 from meshkit_chaos.environments.kinds.kubernetes.client import resources
 from meshkit_chaos.environments.kinds.kubernetes.client.resources import ApiResource, Object, at
 from meshkit_chaos.environments.kinds.kubernetes.fake.admission import ADMINISTRATOR, admit, check_schema, is_allowed
-from meshkit_chaos.environments.kinds.kubernetes.fake.node import FakeNode
+from meshkit_chaos.environments.kinds.kubernetes.fake.node import MEMORY_IN_USE, FakeNode
 from meshkit_chaos.environments.kinds.kubernetes.fake.store import ClusterObjects, StatusFailure
 from meshkit_chaos.environments.kinds.kubernetes.fake.subresources import FakeSubresources
 from meshkit_chaos.environments.kinds.kubernetes.fake.wire import ApiExchange
@@ -132,7 +132,7 @@ class FakeApiServer:
             return {"kind": f"{resource.kind}List", "metadata": {"resourceVersion": str(len(objects.changes))}, "items": items}
         if resource is resources.POD_METRICS:
             containers = objects.get("Pod", right.namespace, right.name)["spec"]["containers"]
-            return {"containers": [{"name": one["name"], "usage": {"memory": "32Mi"}} for one in containers]}
+            return {"containers": [{"name": one["name"], "usage": {"memory": MEMORY_IN_USE}} for one in containers]}
         one = objects.get(resource.kind, right.namespace, right.name)
         if right.verb == "patch":
             raise StatusFailure(405, "MethodNotAllowed", "this fake patches only pods/resize and scale")

@@ -11,9 +11,9 @@ class ClusterBehaviour:
     """The times are those of a real cluster with one node.
 
     ``chaos_mesh``: with ``hung`` its controller does nothing; with ``no netem`` faults that need it never inject and never go.
-    ``least_ready``: a disruption budget. ``baseline``: Pod Security refuses ``hostPID``. ``watch_errors``: 410 or 504 for each
+    ``least_ready``: a disruption budget. ``baseline``: Pod Security refuses helpers. ``watch_errors``: 410 or 504 for each
     of the next watches. ``throttled``: so many requests get 429. ``ahead_s``: its clock, which ends durations and Leases.
-    ``stalled``: the API server answers nobody.
+    ``stalled``: the API server answers nobody. ``cpu_demand`` and ``memory_demand``: a container meets any limit below these.
     """
 
     chaos_mesh: Literal["works", "absent", "hung", "no netem", "webhook down"] = "works"
@@ -28,3 +28,5 @@ class ClusterBehaviour:
     throttled: int = 0
     stalled: bool = False
     ahead_s: float = 0
+    cpu_demand: str = "500m"
+    memory_demand: str = "128Mi"

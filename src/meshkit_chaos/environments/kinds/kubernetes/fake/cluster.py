@@ -20,6 +20,7 @@ from meshkit_chaos.environments.kinds.kubernetes.fake.behaviour import ClusterBe
 from meshkit_chaos.environments.kinds.kubernetes.fake.chaos_mesh import FakeChaosMesh
 from meshkit_chaos.environments.kinds.kubernetes.fake.node import FakeNode, status_of
 from meshkit_chaos.environments.kinds.kubernetes.fake.store import ClusterObjects
+from meshkit_chaos.environments.kinds.kubernetes.levers.metering import is_meter
 from meshkit_chaos.environments.kinds.kubernetes.own_namespace import NAMESPACE_PREFIX
 from meshkit_chaos.environments.kinds.process.certificates.authority import Pair, Validity, issue, new_authority
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
@@ -86,6 +87,7 @@ class FakeCluster:
             if one["kind"] in {"Lease", "PodChaos", "NetworkChaos"}
             or (one["kind"] == "PodNetworkChaos" and one["spec"])
             or at(one, "spec.hostPID")
+            or is_meter(one)
             or name_of(one).startswith(NAMESPACE_PREFIX)
         ]
         for member, state in (await self.node.backing.observe()).items():

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import copy
+import fnmatch
 import hashlib
 import ipaddress
 import itertools
@@ -14,6 +15,7 @@ from typing import Final
 from meshkit_chaos.environments.kinds.kubernetes.client.resources import EVENTS, PODS, Object, at, name_of, timestamp
 from meshkit_chaos.environments.kinds.kubernetes.fake.store import ClusterObjects, owned_by
 from meshkit_chaos.environments.kinds.kubernetes.levers.limits import amount
+from meshkit_chaos.environments.kinds.kubernetes.levers.metering import is_meter
 from meshkit_chaos.environments.kinds.kubernetes.levers.pausing import FROZEN, THAWED
 from meshkit_chaos.environments.protocol import Environment
 from meshkit_chaos.errors import EnvironmentProblem
@@ -22,6 +24,7 @@ from meshkit_chaos.slo import Duration
 
 STAND_IN: Final = "gcr.io/google-containers/pause:latest"
 FOR_EVER: Final = Duration(24 * 3600 * 10**9)
+MEMORY_IN_USE: Final = "32Mi"
 _TEMPLATE_HASH: Final = "5d4f8b"
 _ADDRESSES: Final = ipaddress.ip_address("127.42.0.0")
 
@@ -50,10 +53,10 @@ class FakeNode:
     def member_of(self, pod: Object | None) -> str:
         return next((member for member, one in self.pods.items() if one is pod), "")
 
-    async def crash(self, pod: Object) -> None:
+    async def crash(self, pod: Object, reason: str = "Error") -> None:
         if member := self.member_of(pod):
             await self.backing.pull(Kill(member))
-        self._ended(pod, 137)
+        self._ended(pod, 137, reason=reason)
 
     async def _keep_replicas(self, workload: Object) -> None:
         """A StatefulSet waits until a pod is gone; a Deployment replaces it as soon as it is deleted."""
@@ -81,13 +84,13 @@ class FakeNode:
 
     async def _run_pod(self, pod: Object) -> None:
         objects, container = self._objects, pod["spec"]["containers"][0]
-        helps = pod["spec"].get("hostPID")
+        helps = self._run_helper if pod["spec"].get("hostPID") else self._run_meter if is_meter(pod) else None
         await objects.until(lambda: helps or len(self.pods) < len(self._members) or not objects.lives(pod))
         if objects.lives(pod):
             pod["spec"]["nodeName"] = "node-1"
             status = {"name": container["name"], "state": {}, "ready": False, "restartCount": 0, "image": "", "imageID": ""}
             pod["status"] = {"phase": "Running", "podIP": str(_ADDRESSES + next(self._numbers)), "containerStatuses": [status]}
-            await (self._run_helper(pod) if helps else self._run_member(pod))
+            await (helps or self._run_member)(pod)
         await objects.until(lambda: not objects.lives(pod))
         objects.remove(pod)
 
@@ -166,6 +169,24 @@ class FakeNode:
             if runs(helper):
                 await self.backing.pull(Resume(member))
         self._ended(helper, 0, message=THAWED)
+
+    async def _run_meter(self, meter: Object) -> None:
+        """Prints what ``meter.sh`` prints. The counters follow from the limits and from the demand in the behaviour."""
+        objects, container = self._objects, meter["spec"]["containers"][0]
+        status = status_of(
+            next(pod for pod in self.pods.values() if fnmatch.fnmatch(pod["metadata"]["uid"], container["command"][-1]))
+        )
+        self._started(meter, container["image"])
+        throttled = at_limit = 0
+        while runs(meter) and objects.lives(meter):
+            throttled += amount(at(status, "resources.limits.cpu", "1E")) < amount(objects.behaviour.cpu_demand)
+            at_limit += amount(at(status, "resources.limits.memory", "1E")) < amount(objects.behaviour.memory_demand)
+            group = status["containerID"].rpartition("/")[2]
+            self.logs[meter["metadata"]["uid"]] = (
+                f"{objects.now():.2f} {group}/cpu.stat:nr_throttled {throttled} {group}/memory.events.local:max {at_limit} "
+                f"{group}/memory.current:{amount(MEMORY_IN_USE)}\n"
+            )
+            await asyncio.sleep(0.05)
 
     async def _while_it_runs(self, pod: Object, *, until: float) -> None:
         await self._objects.until(lambda: self._objects.now() >= until or not (runs(pod) and self._objects.lives(pod)))

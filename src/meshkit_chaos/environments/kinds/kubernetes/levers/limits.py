@@ -1,7 +1,7 @@
 """Less processor or memory for a member, by resizing its pod in place.
 
-A resize has no duration and no owner, so what the container had is noted in the Lease first. The proof is the limit that the
-kubelet reports, not the one that was asked for.
+A resize has no duration and no owner, so what the container had is noted in the Lease first. The effect is the limit that the
+kubelet reports, not the one that was requested. The toll comes from the container's cgroup counters, or from an OOM kill.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ import msgspec
 from msgspec import Struct, structs
 
 from meshkit_chaos.environments.kinds.kubernetes.client.resources import POD_METRICS, PODS, Object, at
+from meshkit_chaos.environments.kinds.kubernetes.levers.metering import MeteredSpan, PodMeter, PodMeters
 from meshkit_chaos.environments.kinds.kubernetes.levers.scope import MeshScope, in_time
 from meshkit_chaos.environments.kinds.kubernetes.pods import MemberPod
 from meshkit_chaos.errors import EnvironmentProblem
@@ -75,6 +76,8 @@ class PodLimits:
     def __init__(self, scope: MeshScope) -> None:
         self._scope = scope
         self._changing = {member: asyncio.Lock() for member in ("", *scope.pods.members)}
+        self._meters = PodMeters(scope)
+        self._earlier_kills: dict[str, set[str]] = {}
 
     async def impose(self, member: str, condition: CpuLimit | MemoryLimit, layer: str) -> None:
         async with self._changing[member]:
@@ -85,16 +88,19 @@ class PodLimits:
             before = {side: pod.spec["resources"][side] for side in ("requests", "limits")}
             untouched = _Resized(member=member, pod=pod.name, uid=pod.uid, container=pod.container, before=before)
             known = next((one for one in await self._noted() if one.uid == pod.uid), untouched)
-            limit = round(await self._wanted(pod, condition) / _STEP[resource]) * _STEP[resource]
+            meter = await self._meters.start(member, pod)
+            limit = round(await self._wanted(pod, condition, meter) / _STEP[resource]) * _STEP[resource]
             if limit >= amount(had := known.before["limits"][resource]):
                 raise EnvironmentProblem(f"{member} has a limit of {had} of {resource} anyway: {limit:f} takes nothing away")
             resized = structs.replace(known, layers={**known.layers, layer: (resource, limit)})
             await self._note(resized)
             await self._resize(resized)
+            self._count_anew(member, pod.uid, resource)
 
     async def lift(self, member: str = "", layer: str = "") -> None:
         """One layer of one member, or all."""
         async with self._changing[member]:
+            still_limited = False
             for known in await self._noted():
                 if member in {"", known.member}:
                     rest = structs.replace(
@@ -102,24 +108,65 @@ class PodLimits:
                     )
                     await self._resize(rest)
                     await self._note(rest)
+                    if rest.layers and layer in known.layers:
+                        self._count_anew(known.member, known.uid, known.layers[layer][0])
+                    still_limited |= bool(rest.layers)
+            if not still_limited:
+                await self._meters.stop(member)
+
+    async def close(self) -> None:
+        await self._meters.forget()
+
+    def _count_anew(self, member: str, uid: str, resource: str) -> None:
+        """Hits under the previous limit prove nothing about the new one."""
+        self._meters.of(member, uid).spans[resource] = MeteredSpan()
+        if resource == "memory" and (pod := self._scope.pods.last.get(member)) is not None:
+            self._earlier_kills[uid] = _oom_kills(pod)
 
     async def readings(self, pods: Mapping[str, MemberPod]) -> dict[str, dict[str, Reading]]:
         """By member and layer. A pod that was replaced has its template's limits again."""
         noted = {one.uid: one for one in await self._noted()}
         return {
-            member: {layer: _reading(pod, resource) for layer, (resource, _) in noted[pod.uid].layers.items()}
+            member: {layer: self._reading(member, pod, resource) for layer, (resource, _) in noted[pod.uid].layers.items()}
             for member, pod in pods.items()
             if pod.uid in noted
         }
 
-    async def _wanted(self, pod: MemberPod, condition: CpuLimit | MemoryLimit) -> Decimal:
+    def _reading(self, member: str, pod: MemberPod, resource: str) -> Reading:
+        meter, limit = self._meters.of(member, pod.uid), float(_limit(pod, resource))
+        span, container = meter.spans.get(resource, MeteredSpan()), pod.container_id
+        hits, seconds, used = 0, 0.0, 0.0
+        if span.first is not None and span.last is not None:
+            hits, seconds = span.last.hits_since(span.first, container, resource), span.last.at - span.first.at
+            used = max(0, span.last.cpu_seconds(container) - span.first.cpu_seconds(container))
+        if resource == "memory":
+            kills = _oom_kills(pod)
+            hits += len(kills - self._earlier_kills.get(pod.uid, kills))
+            figures = {"bytes at most": limit, "times at the limit": hits}
+        else:
+            figures = {"share at most": limit, "share": seconds and used / seconds, "seconds": seconds, "times held back": hits}
+        problem = meter.problem or ("" if seconds else "the helper pod delivered too few samples; hold the fault longer")
+        return Reading(
+            lever="limit-cpu" if resource == "cpu" else "limit-memory",
+            figures={**figures, "processes outside": 0},
+            unmeasured="" if hits else problem,
+        )
+
+    async def _wanted(self, pod: MemberPod, condition: CpuLimit | MemoryLimit, meter: PodMeter) -> Decimal:
         if isinstance(condition, CpuLimit):
             return Decimal(condition.share)
+        return await self._memory_in_use(pod, meter) * Decimal(1 + condition.growth) + condition.more
+
+    async def _memory_in_use(self, pod: MemberPod, meter: PodMeter) -> Decimal:
+        if meter.latest is not None and not meter.problem and (in_use := meter.latest.working_set(pod.container_id)) > 0:
+            return Decimal(in_use)
         measured = await self._scope.api.find(POD_METRICS.path(self._scope.namespace, pod.name))
         for one in at(measured, "containers", ()):
             if one["name"] == pod.container:
-                return amount(one["usage"]["memory"]) * Decimal(1 + condition.growth) + condition.more
-        raise EnvironmentProblem(f"metrics-server has not measured pod {pod.name} yet; give the steady state a minute")
+                return amount(one["usage"]["memory"])
+        raise EnvironmentProblem(
+            f"metrics-server has not measured pod {pod.name} yet; give the steady state a minute", hint=meter.problem
+        )
 
     async def _noted(self) -> list[_Resized]:
         notes = await self._scope.lease.notes()
@@ -157,8 +204,7 @@ def _limit(pod: MemberPod, resource: str) -> Decimal:
     return amount(at(pod.status, f"resources.limits.{resource}", "0"))
 
 
-def _reading(pod: MemberPod, resource: str) -> Reading:
-    limit = float(_limit(pod, resource))
-    if resource == "cpu":
-        return Reading(lever="limit-cpu", figures={"share at most": limit, "processes outside": 0})
-    return Reading(lever="limit-memory", figures={"bytes at most": limit, "processes outside": 0})
+def _oom_kills(pod: MemberPod) -> set[str]:
+    """The ids of the member's current and previous container, if the kernel killed them for lack of memory."""
+    ends = (at(pod.status, f"{state}.terminated", {}) for state in ("state", "lastState"))
+    return {end.get("containerID", "") for end in ends if end.get("reason") == "OOMKilled"}

@@ -31,25 +31,28 @@ def helper_pod(metadata: Object, *, image: str, node: str, container_id: str, se
     """With the one capability that it needs, and no account."""
     if not _CONTAINER_ID.fullmatch(container_id):  # a shorter text would be found in other containers' groups, too
         raise EnvironmentProblem(f"{container_id!r} is not the id of a container; expected 32 or more hexadecimal digits")
-    container = {
-        "name": _CONTAINER,
-        "image": image,
-        "command": ["sh", "-c", SCRIPT, "pause.sh", container_id, str(seconds)],
+    container = {"name": _CONTAINER, "image": image, "command": ["sh", "-c", SCRIPT, "pause.sh", container_id, str(seconds)]}
+    return node_pod(metadata, container, node=node, user=0, capability="KILL", hostPID=True)
+
+
+def node_pod(metadata: Object, container: Object, *, node: str, user: int, capability: str = "", **more: object) -> Object:
+    """A small pod on the given node, with at most one capability. ``more``: further fields of its spec."""
+    confined = {
         "resources": {"requests": {"cpu": "10m", "memory": "16Mi"}, "limits": {"cpu": "500m", "memory": "64Mi"}},
         "securityContext": {
-            "runAsUser": 0,
+            "runAsUser": user,
             "allowPrivilegeEscalation": False,
             "readOnlyRootFilesystem": True,
-            "capabilities": {"drop": ["ALL"], "add": ["KILL"]},
+            "capabilities": {"drop": ["ALL"], **({"add": [capability]} if capability else {})},
         },
     }
     spec = {
         "nodeName": node,
-        "hostPID": True,
         "restartPolicy": "Never",
         "automountServiceAccountToken": False,
         "tolerations": [{"operator": "Exists"}],
-        "containers": [container],
+        "containers": [container | confined],
+        **more,
     }
     no_sidecar = {"sidecar.istio.io/inject": "false", "linkerd.io/inject": "disabled"}
     return PODS.new({**metadata, "annotations": {**metadata.get("annotations", {}), **no_sidecar}}, spec=spec)
@@ -71,17 +74,14 @@ class PodPausing:
     def __init__(self, scope: MeshScope) -> None:
         self._scope = scope
         self._helper = scope.mesh.pause_helper
-        self._namespace = scope.mesh.helper_namespace
-        self._path = PODS.path(self._namespace)
+        self._path = PODS.path(scope.mesh.helper_namespace)
 
     async def pause(self, member: str, *, held: Duration) -> None:
         assert self._helper is not None
         scope, pod = self._scope, await self._scope.pods.of(member)
         if not pod.running or await self.paused({member: pod}):
             return
-        metadata = scope.metadata("pause", member, container=pod.container_id)
-        if self._namespace != scope.namespace:
-            del metadata["ownerReferences"]  # an owner in another namespace counts as gone
+        metadata = scope.helper_metadata("pause", member, container=pod.container_id)
         node, seconds = pod.found["spec"]["nodeName"], math.ceil(held.seconds)
         wanted = helper_pod(metadata, image=self._helper.image, node=node, container_id=pod.container_id, seconds=seconds)
         helper = await scope.api.create(self._path, wanted)
@@ -100,7 +100,7 @@ class PodPausing:
                 await asyncio.sleep(_LOOK_EVERY_S)
 
     async def paused(self, pods: Mapping[str, MemberPod]) -> frozenset[str]:
-        helpers = await self._scope.api.items(self._path, self._scope.selector()) if self._helper is not None else []
+        helpers = await self._helpers() if self._helper is not None else []
         frozen = {noted(one, "container") for one in helpers if _left_frozen(one) or await self._freezes(one)}
         return frozenset(member for member, pod in pods.items() if pod.running and pod.container_id in frozen)
 
@@ -112,7 +112,11 @@ class PodPausing:
 
     async def resume(self, member: str = "") -> None:
         """One member, or all."""
-        await side_by_side(map(self._remove, await self._scope.api.items(self._path, self._scope.selector(member))))
+        await side_by_side(map(self._remove, await self._helpers(member)))
+
+    async def _helpers(self, member: str = "") -> list[Object]:
+        pods = await self._scope.api.items(self._path, self._scope.selector(member))
+        return [pod for pod in pods if MemberPod(pod, _CONTAINER).spec]
 
     async def _remove(self, helper: Object) -> None:
         if _left_frozen(helper):

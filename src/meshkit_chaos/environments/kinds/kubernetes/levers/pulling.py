@@ -33,7 +33,7 @@ from meshkit_chaos.slo import Duration
 
 
 class PodLevers:
-    """Keeps nothing in memory: whatever is in force is read from the cluster."""
+    """Keeps only measurements in memory: whatever is in force is read from the cluster."""
 
     def __init__(self, scope: MeshScope) -> None:
         self._scope = scope
@@ -78,6 +78,9 @@ class PodLevers:
             )
             for member in self._scope.pods.members
         }
+
+    async def close(self) -> None:
+        await self._limits.close()
 
     async def undo_all(self) -> None:
         """Of every run in the namespace, so only for whoever holds its Lease."""

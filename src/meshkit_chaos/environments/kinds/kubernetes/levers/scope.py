@@ -48,6 +48,13 @@ class MeshScope:
             "ownerReferences": [self.lease.owner_reference],
         }
 
+    def helper_metadata(self, what: str, member: str, **notes: str) -> Object:
+        """Of a new helper pod. It has no owner in another namespace, because the cluster would treat that owner as gone."""
+        metadata = self.metadata(what, member, **notes)
+        if self.mesh.helper_namespace != self.namespace:
+            del metadata["ownerReferences"]
+        return metadata
+
     def selector(self, member: str = "") -> str:
         """This environment's faults on one member; without one, those of every run in the namespace."""
         return f"{PREFIX}marker={self.marker},{PREFIX}member={member}" if member else f"{PREFIX}namespace={self.namespace}"

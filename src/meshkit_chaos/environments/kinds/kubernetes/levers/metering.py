@@ -1,0 +1,162 @@
+"""Measure whether a member meets its CPU or memory limit, with a helper pod on its node that runs ``meter.sh``.
+
+The kubelet's own metrics are no substitute: they are up to 20 s old, and the right to read them (``nodes/proxy``) also allows
+running commands in every pod of the node.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from dataclasses import dataclass, field
+from importlib.resources import files
+from typing import Final
+
+from meshkit_chaos.environments.kinds.kubernetes.client.resources import PODS, Object, at, name_of
+from meshkit_chaos.environments.kinds.kubernetes.levers.counters import CgroupSample
+from meshkit_chaos.environments.kinds.kubernetes.levers.pausing import node_pod
+from meshkit_chaos.environments.kinds.kubernetes.levers.scope import MeshScope, in_time
+from meshkit_chaos.environments.kinds.kubernetes.pods import MemberPod
+from meshkit_chaos.errors import EnvironmentProblem
+
+METER: Final = "meter"
+METER_SCRIPT: Final = files(__package__).joinpath("meter.sh").read_text(encoding="utf-8")
+CGROUPS: Final = "/sys/fs/cgroup"
+MOUNTED_AT: Final = "/host/cgroup"
+NOBODY: Final = 65534
+NO_IMAGE: Final = 'a helper pod reads the counters: add `pause_helper: {image: "busybox:1.37"}` to the environment file'
+_POLL_EVERY_S: Final = 0.2
+_SILENT_AFTER_S: Final = 3
+
+
+def meter_pod(metadata: Object, *, image: str, node: str, pod_uid: str) -> Object:
+    """An unprivileged pod that can read the node's cgroups."""
+    pattern = pod_uid.replace("-", "?")  # the systemd driver writes underscores
+    container = {
+        "name": METER,
+        "image": image,
+        "command": ["sh", "-c", METER_SCRIPT, "meter.sh", pattern],
+        "volumeMounts": [{"name": "cgroups", "mountPath": MOUNTED_AT, "readOnly": True}],
+    }
+    volumes = [{"name": "cgroups", "hostPath": {"path": CGROUPS, "type": "Directory"}}]
+    return node_pod(metadata, container, node=node, user=NOBODY, volumes=volumes, terminationGracePeriodSeconds=0)
+
+
+def is_meter(pod: Object) -> bool:
+    return bool(MemberPod(pod, METER).spec)
+
+
+@dataclass(slots=True)
+class MeteredSpan:
+    """The first and the last sample under one limit."""
+
+    first: CgroupSample | None = None
+    last: CgroupSample | None = None
+
+    def add(self, sample: CgroupSample) -> None:
+        """The first sample to arrive may be older than the limit, so counting starts with the next."""
+        if self.first is None and self.last is not None and sample.at > self.last.at:
+            self.first = sample
+        self.last = sample
+
+
+@dataclass(slots=True, kw_only=True)
+class PodMeter:
+    """The measurements of one member's pod. ``spans``: by resource. ``problem``: why there are no current samples."""
+
+    uid: str
+    latest: CgroupSample | None = None
+    problem: str = ""
+    spans: dict[str, MeteredSpan] = field(default_factory=dict)
+
+
+class PodMeters:
+    """One helper pod for each limited member. Samples are fetched in the background, so a slow kubelet delays nothing else."""
+
+    def __init__(self, scope: MeshScope) -> None:
+        self._scope = scope
+        self._path = PODS.path(scope.mesh.helper_namespace)
+        self._meters: dict[str, PodMeter] = {}
+        self._polling: dict[str, asyncio.Task[None]] = {}
+
+    def of(self, member: str, uid: str) -> PodMeter:
+        meter = self._meters.get(member)
+        return meter if meter is not None and meter.uid == uid else PodMeter(uid=uid, problem="another process set the limit")
+
+    async def start(self, member: str, pod: MemberPod) -> PodMeter:
+        """A helper that cannot run does not prevent the fault: the meter then has only its ``problem``."""
+        if member in self._meters and self._meters[member].uid == pod.uid:
+            return self._meters[member]
+        await self.stop(member)
+        meter = PodMeter(uid=pod.uid)
+        try:
+            name = await self._create(member, pod)
+            meter.latest = await self._first_sample(name, pod)
+        except EnvironmentProblem as error:
+            meter.problem = error.with_hint
+        else:
+            self._polling[member] = asyncio.create_task(self._poll(name, meter))
+        self._meters[member] = meter
+        return meter
+
+    async def stop(self, member: str = "") -> None:
+        """Remove the helper of one member, or those of every run in the namespace."""
+        await self.forget(member)
+        for helper in filter(is_meter, await self._scope.api.items(self._path, self._scope.selector(member))):
+            await self._scope.api.delete(f"{self._path}/{name_of(helper)}")
+
+    async def forget(self, member: str = "") -> None:
+        """Stop fetching samples, without a request to the cluster."""
+        self._meters = {name: meter for name, meter in self._meters.items() if member not in {"", name}}
+        tasks = [self._polling.pop(name) for name in list(self._polling) if member in {"", name}]
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+
+    async def _create(self, member: str, pod: MemberPod) -> str:
+        if (helper := self._scope.mesh.pause_helper) is None:
+            raise EnvironmentProblem(NO_IMAGE)
+        metadata, node = self._scope.helper_metadata(METER, member), at(pod.found, "spec.nodeName", "")
+        if not pod.running:
+            raise EnvironmentProblem(f"{member} was not running when the limit was set")
+        wanted = meter_pod(metadata, image=helper.image, node=node, pod_uid=pod.uid)
+        return name_of(await self._scope.api.create(self._path, wanted))
+
+    async def _first_sample(self, name: str, pod: MemberPod) -> CgroupSample:
+        helper = MemberPod({"metadata": {"name": name}}, METER)
+        async with in_time(self._scope.patience, "the helper pod did not start", lambda: helper.trouble):
+            while (sample := await self._sample(name)) is None:
+                helper = MemberPod(await self._scope.api.get(f"{self._path}/{name}"), METER)
+                if at(helper.found, "status.phase") == "Failed":
+                    raise EnvironmentProblem(f"the helper pod failed: {at(helper.found, 'status.message', helper.trouble)}")
+                await asyncio.sleep(_POLL_EVERY_S)
+        if not sample.of(pod.container_id):
+            raise EnvironmentProblem(f"the container of pod {pod.name} has no cgroup of its own, as in a sandboxed runtime")
+        return sample
+
+    async def _sample(self, name: str) -> CgroupSample | None:
+        """None before the helper has printed anything. Raises EnvironmentProblem if it printed an error."""
+        log = await self._scope.api.log(f"{self._path}/{name}", {"container": METER, "tailLines": "1"})
+        line = log.decode(errors="replace").strip()
+        if (sample := CgroupSample.parse(line)) is None and line:
+            raise EnvironmentProblem(f"the helper pod {name} reported: {line}")
+        return sample
+
+    async def _poll(self, name: str, meter: PodMeter) -> None:
+        while True:
+            try:
+                async with asyncio.timeout(_SILENT_AFTER_S):
+                    await self._until_new_sample(name, meter)
+            except TimeoutError:
+                meter.problem = f"the helper pod {name} delivered no sample for {_SILENT_AFTER_S} s"
+
+    async def _until_new_sample(self, name: str, meter: PodMeter) -> None:
+        while True:
+            await asyncio.sleep(_POLL_EVERY_S)
+            spans = list(meter.spans.values())  # a span that begins during the request must not get its answer
+            with contextlib.suppress(EnvironmentProblem):
+                if (sample := await self._sample(name)) is not None and sample != meter.latest:
+                    meter.latest, meter.problem = sample, ""
+                    for span in spans:
+                        span.add(sample)
+                    return
