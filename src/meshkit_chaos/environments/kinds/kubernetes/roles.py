@@ -90,7 +90,7 @@ def _of_helpers(image: str, needs: Collection[ClusterNeed]) -> dict[str, str]:
         return _of_pause_helper(image)
     meter = _is_meter(image)
     if ClusterNeed.PAUSE not in needs:
-        return {"only the helper that measures; after an upgrade, apply `meshkit-chaos env rbac` again": meter}
+        return {"only the helper pods of this version; after an upgrade, apply `meshkit-chaos env rbac` again": meter}
     return {message: f"({meter}) || ({demand})" for message, demand in _of_pause_helper(image).items()}
 
 
@@ -110,7 +110,7 @@ def _is_meter(image: str) -> str:
 def _of_pause_helper(image: str) -> dict[str, str]:
     command = json.dumps(["sh", "-c", SCRIPT])
     return {
-        "only the helper that pauses; after an upgrade, apply `meshkit-chaos env rbac` again": (
+        "only the helper pods of this version; after an upgrade, apply `meshkit-chaos env rbac` again": (
             f"object.spec.containers.all(c, c.image == {json.dumps(image)} "
             f"&& [c.command[0], c.command[1], c.command[2]] == {command})"
         ),
