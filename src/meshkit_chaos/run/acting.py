@@ -235,7 +235,7 @@ class Actor:
             deadline=self._clock.monotonic_ns() + node.deadline.ns,
         )
         proof = self._active.proofs[node.id] = InjectionProof(
-            fault, aim, before, tolls=kind_of(self._plan.environment).tells_tolls
+            fault, aim, before, tolls=kind_of(self._plan.environment).counts_packets
         )
         injection = self._injections[node.id] = _Injection(proof=proof, intent=intent, before=before)
         self._doubtful.add(node.id)

@@ -28,7 +28,7 @@ class EnvironmentKind:
     """Its members can still be there after this machine was restarted."""
     restarts_unready = False
     """Recovery may kill and start a member that runs but never gets ready after its fault."""
-    tells_tolls = True
+    counts_packets = True
     """It can count the packets that a link fault hit. If not, such a fault took effect if it was in force all along."""
     look_every_s = 0.5
     """Seconds between two looks for members that died by themselves."""

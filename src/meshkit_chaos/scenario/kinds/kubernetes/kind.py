@@ -34,7 +34,7 @@ class KubernetesKind(EnvironmentKind):
 
     remote = True
     outlives_boots = True
-    tells_tolls = False
+    counts_packets = False
     look_every_s = 1.0
     teardown_within = Duration(300 * 10**9)
 
