@@ -311,3 +311,27 @@ def test_a_failed_check_says_what_it_received(check: Callable[[int], Check], ans
     """The member's own words are in the result."""
     result = checked(check, saying(answer), within=SECOND * 30)
     assert (result.ok, "warming-up" in result.detail) == (False, True), result.detail
+
+
+@pytest.mark.parametrize("kind", ["http", "tcp"])
+def test_a_slow_name_lookup_is_not_the_members_time(kind: str) -> None:
+    """The lookup takes longer than the timeout. Nothing listens on the name's first address."""
+
+    class SlowResolver(asyncio.SelectorEventLoop):
+        async def getaddrinfo(self, host: str, port: int, **options: int) -> list[tuple[object, ...]]:
+            await asyncio.sleep(1.1)
+            return [(0, 0, 0, "", (address, port)) for address in ("127.0.0.2", "127.0.0.1")]
+
+    async def work() -> CheckResult:
+        server = await asyncio.start_server(saying(http(b"")), "127.0.0.1", 0)
+        async with server, member_client(None, Path()) as client:
+            address = f"member.invalid:{server.sockets[0].getsockname()[1]}"
+            check = (
+                HttpCheck(url=f"http://{address}/")
+                if kind == "http"
+                else TcpCheck(address=address, send="\r\n\r\n", expect="200")
+            )
+            return await run_check(check, client=client, timeout=SECOND)
+
+    with asyncio.Runner(loop_factory=SlowResolver) as runner:
+        assert runner.run(work()).ok

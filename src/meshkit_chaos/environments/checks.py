@@ -112,8 +112,6 @@ async def _http(check: HttpCheck, client: httpx2.AsyncClient) -> CheckResult:
     except (httpx2.HTTPError, httpx2.InvalidURL, OSError) as error:
         cause = str(error) or type(error).__name__
         return CheckResult(False, f"the response with {began} broke off: {cause}" if began else cause)
-    except ExceptionGroup as group:  # the transport's own, for a port that cannot be one
-        return CheckResult(False, str(group.exceptions[0]))
     if answer.status_code not in check.status:
         body = f": {_quoted(data)}" if data.strip() else ""
         return CheckResult(False, f"{began}, expected {', '.join(map(str, check.status))}{body}")

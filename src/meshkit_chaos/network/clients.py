@@ -16,6 +16,7 @@ from typing import Any, Final
 import httpx2
 
 from meshkit_chaos.errors import CannotRun
+from meshkit_chaos.network import connections
 from meshkit_chaos.network.http_transport import Connect, door_pool
 from meshkit_chaos.network.repeated_get import RepeatedGet
 from meshkit_chaos.scenario.metric_sources import TlsFiles
@@ -38,8 +39,7 @@ class MemberTransport(httpx2.AsyncHTTPTransport):
 
     def __init__(self, *, tls: ssl.SSLContext, limits: httpx2.Limits, connect: Connect | None = None) -> None:
         super().__init__(verify=tls, trust_env=False, limits=limits)
-        if connect is not None:
-            self._pool = door_pool(connect, tls=tls, limits=limits)
+        self._pool = door_pool(connect or connections.connect, tls=tls, limits=limits)
 
     async def handle_async_request(self, request: httpx2.Request) -> httpx2.Response:
         connected: list[str] = []

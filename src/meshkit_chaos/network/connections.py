@@ -58,6 +58,8 @@ async def _addresses(host: str, port: int) -> list[str]:
 async def _open(address: str, port: int) -> _Streams:
     try:
         return await asyncio.open_connection(address, port)
+    except OverflowError as error:  # a port that cannot be one
+        raise OSError(str(error)) from None
     except OSError as error:
         if error.errno in _OUR_SHORTAGES:
             instrument_failed(f"the runner could not open a connection: {error.strerror}")

@@ -1,4 +1,4 @@
-"""HTTP by way of a lab's doors: a client whose connections to members begin inside the members' own namespaces.
+"""An HTTP connection pool whose connections are opened by a given function, such as inside a member's own namespace.
 
 Takes a function that connects; gives the connections of an HTTP client. Unix sockets are refused: no member is reached by one.
 """
@@ -66,7 +66,7 @@ class _Stream(httpcore2.AsyncNetworkStream):
             await self._writer.drain()
 
     async def aclose(self) -> None:
-        self._writer.close()
+        self._writer.transport.abort()  # an orderly TLS shutdown would wait for a member that is frozen
         with contextlib.suppress(OSError):
             await self._writer.wait_closed()
 
@@ -92,8 +92,15 @@ class _Stream(httpcore2.AsyncNetworkStream):
             case "socket":
                 return socket
             case "is_readable":  # between requests, that is a connection which the other side has closed
-                return self._reader.at_eof() or socket is None or bool(select.select([socket], [], [], 0)[0])
+                return self._reader.at_eof() or socket is None or _readable(socket)
         return None
+
+
+def _readable(socket: Any) -> bool:
+    """``select`` would fail for a descriptor above 1023."""
+    poll = select.poll()
+    poll.register(socket, select.POLLIN)
+    return bool(poll.poll(0))
 
 
 @asynccontextmanager

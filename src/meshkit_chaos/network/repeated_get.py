@@ -16,6 +16,7 @@ from typing import Final, NamedTuple
 import httpx2
 
 from meshkit_chaos import __version__
+from meshkit_chaos.network import connections
 from meshkit_chaos.network.http_transport import Connect
 from meshkit_chaos.network.response_parser import BodyTooLarge, BrokenResponse, ResponseParser, UnusualResponse
 
@@ -44,7 +45,7 @@ class RepeatedGet:
     """Keeps one idle connection for each URL. ``connect`` opens a connection, for members that are not reached directly."""
 
     def __init__(self, *, tls: ssl.SSLContext, connect: Connect | None) -> None:
-        self._tls, self._connect = tls, connect or asyncio.open_connection
+        self._tls, self._connect = tls, connect or connections.connect
         self._idle: dict[str, _Connection] = {}
         self._skip: dict[str, int] = {}
         self._buffer = memoryview(bytearray())
