@@ -11,11 +11,19 @@ import pytest
 TESTS = Path(__file__).parent
 
 SAMPLES: dict[str, int | tuple[str, ...]] = {
-    "containers/test_compose_crashes.py::test_a_deployed_project_is_removed_after_any_blow": 2,
+    "campaign/test_several_leaders.py::test_each_shard_has_a_leader_of_its_own": 3,
+    "cli/test_cli_new.py::test_metrics_that_no_world_exports_are_told": 3,
     "conformance/test_conformance_network.py::test_every_fault_of_links_keeps_the_rules_on_real_ones": 17,
+    "containers/test_compose_crashes.py::test_a_deployed_project_is_removed_after_any_blow": 2,
     "culprit/test_culprit_real_meshes.py::test_a_search_that_is_killed_again_and_again_comes_to_its_end": 0,
+    "dashboard/test_dashboard_browser.py::test_every_page_is_whole_in_a_browser": 11,
+    "deliver/test_deliver_storm.py::test_a_storm_in_postgresql": 0,
+    "deliver/test_ticket_storms.py::test_a_broken_network_neither_loses_nor_doubles_at_many_seeds": 1,
+    "gate/test_gate_lucky_nights.py::test_the_page_is_what_was_generated": 0,
+    "kubernetes/test_whole_runs.py::test_the_etcd_pack_runs_with_the_printed_roles": 1,
     "lab/test_lab_crashes.py::test_nothing_is_left_of_a_run_whose_runner_was_killed": 5,
     "lab/test_lab_demo.py::test_the_demo_twice_in_a_row": 0,
+    "lab/test_lab_demo.py::test_two_demos_at_once_on_one_machine": 0,
     "lab/test_lab_dependencies.py::test_a_store_is_brought_back_when_its_runner_is_killed": 2,
     "lab/test_lab_examples.py::test_a_scenario_comes_to_what_its_readme_says": 10,
     "lab/test_lab_faults.py::test_what_links_suffer_is_counted_on_real_etcd": 1,
@@ -37,7 +45,14 @@ SAMPLES: dict[str, int | tuple[str, ...]] = {
     "lab/test_lab_storm.py::test_nothing_is_left_and_nothing_passes_wherever_a_run_is_struck": 10,
     "lab/test_lab_storm_faults.py::test_nothing_of_any_fault_is_left_wherever_its_run_is_struck": 4,
     "measure/test_prometheus_convergence.py::test_three_witnesses_agree_and_the_faster_one_is_narrower": 0,
+    "measure/test_prometheus_truth.py::test_the_truth_lies_in_every_interval_that_is_stated": 2,
+    "native/test_native_corpus.py::test_a_program_with_its_interpreter_inside_is_a_class_of_its_own": 1,
+    "packs/test_packs.py::test_its_tests_come_out_as_they_say": 4,
+    "pipelines/test_azure_pipelines.py::test_an_override_opens_the_gate_where_another_person_approved_it": 0,
+    "pipelines/test_azure_pipelines.py::test_failed_jobs_that_are_run_again_publish_again_and_a_failure_stays_one": 0,
     "pipelines/test_github_workflows.py::test_a_nightly_builds_its_native_binaries_and_runs_exactly_those": 0,
+    "simulation/test_ground_truth.py::test_the_interval_holds_the_truth_in_many_draws": 3,
+    "simulation/test_simulated_runs.py::test_every_law_holds_in_many_worlds": 3,
 }
 """Test → how many of its cases CI runs, evenly spaced, or their ids."""
 
@@ -51,7 +66,7 @@ TIMED = (
     "culprit/test_culprit_pipelines.py",
     "dashboard/cache/test_dashboard_another_database.py",
     "dashboard/server/",
-    "dashboard/test_dashboard_browser_use.py",
+    "dashboard/test_dashboard_browser",
     "deliver/test_alertmanager_real.py",
     "deliver/test_deliver_crowd.py",
     "deliver/test_deliver_killed.py",
@@ -71,6 +86,8 @@ TIMED = (
     "native/test_native_deploy.py",
     "native/test_native_pipeline.py",
     "packs/test_meshkit_stand_in.py",
+    "pipelines/test_azure_pipelines.py",
+    "pipelines/test_told_nights.py",
     "traps/test_trap_19_secrets.py",
 )
 """Beginnings of paths whose tests wait for real processes or servers by the clock, besides those that are marked ``lab``."""

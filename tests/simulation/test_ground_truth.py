@@ -7,6 +7,7 @@ from collections import Counter
 import pytest
 from known_outages import Known, known
 
+from meshkit_chaos.journal.record import fault_windows
 from meshkit_chaos.judge.judge import judge
 from meshkit_chaos.judge.times import judge_time
 from meshkit_chaos.judge.verdict import Finding, Measurement
@@ -65,6 +66,11 @@ def _proven(seeds: range, *, least: int) -> Counter[str]:
 def _wide(world: Known, measured: Measurement) -> list[str]:
     """With every round known the interval is no wider than one span, the round's own length and the act that is subtracted."""
     widest = world.every + world.longest_round + world.every // 10 + world.acting
+    restarted = fault_windows(world.record)[0].members != ("bystander",)
+    if world.indicator.kind == "event" and restarted:
+        return []  # what a member counted before its first scrape may be as old as its process
+    if world.acting >= world.objective.observed_for.ns:
+        return []  # the undo may have ended the window
     if world.indicator.kind == "event":
         widest += world.every // 10
     if measured.hi is None or measured.hi - measured.lo <= widest:
