@@ -77,7 +77,7 @@ class Case:
         scenario = {
             "id": "case",
             "title": f"Seed {self.seed}",
-            "steady_state": {"for": 4 * self.interval, "within": 60, "indicators": ["ok"]},
+            "steady_state": {"for": 4 * max(self.interval, self.latency), "within": 60, "indicators": ["ok"]},
             "blast_radius": {"members": 3},
             "timeout": 3600,
             "steps": self.steps,
@@ -125,6 +125,8 @@ def case_of(seed: int, *, real: bool = False) -> Case:
     interval = 0.2 if real else rng.choice([0.1, 0.2, 0.2, 0.25, 0.5, 1.0])
     timeout = interval * (rng.choice([0.25, 0.5, 0.5, 1, 2]) if source == "probe" and not real else 1)
     latency = 0.02 if real else min(interval, timeout) * rng.choice([0.02, 0.02, 0.1, 0.4])
+    if source == "probe" and not real and Random(f"slow/{seed}").random() < 0.1:  # several probes are always under way
+        timeout, latency = 4 * interval, 2.7 * interval
     hangs = rng.random() < 0.5
     unit = interval + (timeout if hangs else latency)
 

@@ -161,3 +161,13 @@ def test_the_duration_of_a_timeout_is_a_lower_bound(aggregate: str, band: str, s
     """A threshold above the timeout is not met by a member that never answers."""
     members = {"a": (no_trouble, FROZEN), "b": (no_trouble, 0.01)}
     assert points_of(f'{aggregate}(probe_duration_seconds{{probe="p"}})', band, members) == [state]
+
+
+async def refused(loop: VirtualLoop) -> None:
+    raise ConnectionError
+
+
+@pytest.mark.parametrize(("other", "state"), [(refused, "unknown"), (no_trouble, "good")])
+def test_a_dead_system_is_not_fast(other: Trouble, state: str) -> None:
+    """A refused connection takes no time. That counts only while some member answers."""
+    assert points_of('max(probe_duration_seconds{probe="p"})', "<= 0.1", {"a": (refused, 0), "b": (other, 0.01)}) == [state]

@@ -19,11 +19,11 @@ PROBE_LEAST_DURATION: Final = "probe_least_duration_seconds"
 PROBE_MOST_DURATION: Final = "probe_most_duration_seconds"
 """The bounds of the member's true response time. They are recorded where an indicator reads durations."""
 NEVER_ANSWERED_S: Final = 1e6
-"""The upper bound after a timeout. Infinity would make every sum and average unknown."""
+"""The upper bound without an answer. Infinity would make every sum and average unknown."""
 
 _DOUBTS: Final = {
     PROBE_LEAST_DURATION: "the probe's duration includes time in which the runner or a relay was stalled",
-    PROBE_MOST_DURATION: "a probe timed out, so its duration is only a lower bound: raise the probe's `timeout`",
+    PROBE_MOST_DURATION: "the duration is only a lower bound, because a probe reached its `timeout` or failed on every member",
 }
 _NEED: Final = re.compile(r'(max|min|avg)\(probe_success\{probe="([^"]+)"\}\)')
 _AGGREGATES: Final[dict[str, Callable[[Sequence[float]], float]]] = {"max": max, "min": min, "avg": fmean}

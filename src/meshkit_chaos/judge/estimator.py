@@ -123,7 +123,7 @@ def windowed(instants: Sequence[Instant], question: Question) -> tuple[Instant, 
     first, last = inside[0], inside[-1]
     if first.start > question.since + _SLACK_ROUNDS * question.every:
         inside.insert(0, Instant(tick=question.since, start=question.since, end=first.start, state="unknown"))
-    if question.ended - (last.end if question.cut_short else last.tick) > _GAP_ROUNDS * question.every:
+    if question.ended - last.end > _GAP_ROUNDS * question.every:
         inside.append(Instant(tick=question.ended, start=min(last.end, question.ended), end=question.ended, state="unknown"))
     return tuple(inside)
 
@@ -146,7 +146,8 @@ def is_gap(earlier: Instant, later: Instant, every: int) -> bool:
 
 def missing_rounds(instants: Sequence[Instant], *, every: int, start: int, end: int) -> int:
     """For how long there were no rounds from ``start`` to ``end``, in stretches that could hide an outage of two rounds."""
-    ticks = [start, *(instant.tick for instant in instants), end]
+    under_way = instants[-1].end - instants[-1].tick if instants else 0  # later rounds take as long, and end after ``end``
+    ticks = [start, *(instant.tick for instant in instants), end - under_way]
     return sum(later - earlier for earlier, later in pairwise(ticks) if later - earlier > _GAP_ROUNDS * every)
 
 

@@ -67,7 +67,7 @@ def _verified(record: Record, indicator: Indicator) -> Finding:
             "inconclusive",
             f"it is not known whether {name} was good after the rollback: no round came after it",
         )
-    elif last.tick + _FRESH_ROUNDS * every_of(record, indicator) < ended:
+    elif last.end + _FRESH_ROUNDS * every_of(record, indicator) < ended:
         ago = say(ended - last.tick)
         verdict, sentence = (
             "inconclusive",

@@ -77,7 +77,8 @@ def _before(instants: Sequence[Instant], act: int) -> list[Instant]:
 
 def _certainly_good(instants: Sequence[Instant], question: Question, at: int) -> bool:
     before = _before(instants, at)
-    if not before or before[-1].state != "good" or before[-1].tick < question.origin[1]:
+    complete = [one for one in before if one.end <= at]  # the act may also have made a sample good, by cutting it short
+    if not complete or complete[-1].state != "good" or before[-1].state != "good" or before[-1].tick < question.origin[1]:
         return False
     if at < question.origin[1] + question.onset_within and not any(
         one.state == "bad" for one in before if one.end >= question.since

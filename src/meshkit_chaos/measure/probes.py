@@ -197,6 +197,7 @@ class Prober:
         answers = {member: pending.answers[member] for member in self._members}
         doubts = {member: doubt for member, answer in answers.items() if (doubt := self._doubt(member, answer))}
         known = {member: answer for member, answer in answers.items() if member not in doubts}
+        served = any(answer.result.ok for answer in known.values())
         self._on_round(
             Round(
                 source=self._probe.name,
@@ -207,17 +208,18 @@ class Prober:
                 received={member: answer.result.detail for member, answer in known.items() if not answer.result.ok},
                 stalled=round(max(answer.stalled for answer in answers.values()) * 1e9),
             ),
-            {member: self._samples(member, answer) for member, answer in known.items()},
+            {member: self._samples(member, answer, served=served) for member, answer in known.items()},
         )
         self._took = max((round(answer.most * 1e9) for answer in known.values() if answer.result.ok), default=self._took)
         self.hasten(wanted=self._hastened)
 
-    def _samples(self, member: str, answer: _Answer) -> list[Sample]:
+    def _samples(self, member: str, answer: _Answer, *, served: bool) -> list[Sample]:
+        """``served``: some member succeeded. Where none did, a quick failure is no evidence of a quick system."""
         success, duration, least, most, value = self._series[member]
         samples = [(success, float(answer.result.ok)), (duration, round(answer.most, 9))]
         if self._timed:
-            timed_out = not answer.result.ok and answer.most > 0.99 * self._probe.timeout.seconds
-            samples += [(least, round(answer.least, 9)), (most, NEVER_ANSWERED_S if timed_out else round(answer.most, 9))]
+            unanswered = not answer.result.ok and (not served or answer.most > 0.99 * self._probe.timeout.seconds)
+            samples += [(least, round(answer.least, 9)), (most, NEVER_ANSWERED_S if unanswered else round(answer.most, 9))]
         return samples if answer.result.value is None else [*samples, (value, answer.result.value)]
 
 
