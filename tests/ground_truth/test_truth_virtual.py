@@ -29,6 +29,11 @@ def test_verdicts_match_the_truth(seeds: range) -> None:
     assert min(tally.counts[name] for name in ("verdict pass", "verdict fail", "clear", "improved")) > 0, str(tally)
 
 
+def test_seeds_that_found_a_bug_stay_right() -> None:
+    """One had a round that spans an undo, and one a stall that hides the end of a relapse."""
+    assert check_seeds((11030, 11906)).wrong == []
+
+
 def test_the_oracle_shares_no_code_with_the_product() -> None:
     """It imports only the standard library."""
     tree = ast.parse(Path(__file__).with_name("truth_oracle.py").read_text())

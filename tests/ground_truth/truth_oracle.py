@@ -19,11 +19,12 @@ Objective = Mapping[str, Any]
 
 @dataclass(frozen=True, kw_only=True)
 class Injection:
-    """``recovery_from`` is when the undo acted, or when the new process started. ``undo`` is when the undo began."""
+    """``recovery_from``: when the undo acted, or the new process started. The undo lasted from ``undo`` to ``undone``."""
 
     step: str
     at: float
     undo: float
+    undone: float
     recovery_from: float
     restart: bool
 
@@ -109,7 +110,7 @@ def _measured_from(objective: Objective, others: Sequence[Objective], truth: Tru
     """The injections that an objective judges."""
     injections = truth.injections
     if "recover" in objective:
-        step = objective.get("after") or max(injections, key=lambda one: one.undo).step
+        step = objective.get("after") or max(injections, key=lambda one: one.undone).step
         *earlier, last = sorted((one for one in injections if one.step == step), key=lambda one: one.undo)
         return [one for one in earlier if any(one.undo <= later.at <= last.undo for later in injections if later != one)] + [
             last

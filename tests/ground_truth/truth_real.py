@@ -145,10 +145,12 @@ def _outages(case: Case, scripted: Sequence[Mapping[str, Any]], logs: Mapping[st
 def _injections(journal: Sequence[Mapping[str, Any]], logs: Mapping[str, list[list[str]]]) -> list[Injection]:
     """A fault that ends a process is undone when the member's own log says that it started again."""
     undos = {line["event"]["node"]: line["t"] / 1e9 for line in journal if line["event"]["kind"] == "revert.intended"}
+    undone = {line["event"]["node"]: line["t"] / 1e9 for line in journal if line["event"]["kind"] == "revert.done"}
     injections = []
     for line in journal:
         event, at = line["event"], line["t"] / 1e9
-        if event["kind"] == "fault.intended" and (undo := undos.get(event["node"])) is not None:
+        if event["kind"] == "fault.intended" and event["node"] in undone:
+            undo = undos[event["node"]]
             starts = [
                 float(instant) for word, instant in logs[event["members"][0]] if word == "started" and float(instant) > at
             ]
@@ -158,6 +160,7 @@ def _injections(journal: Sequence[Mapping[str, Any]], logs: Mapping[str, list[li
                     step=event["node"].partition(".")[0],
                     at=at,
                     undo=undo,
+                    undone=undone[event["node"]],
                     recovery_from=recovery_from,
                     restart=recovery_from < undo,
                 )

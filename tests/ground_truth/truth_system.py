@@ -75,6 +75,8 @@ class TrueSystem:
                 self._times[node], self._acting[member] = {}, (node, "injection")
             case ev.RevertIntended(node=node, members=(member,)):
                 self._times[node]["undo began"], self._acting[member] = self.now(), (node, "undo")
+            case ev.RevertDone(node=node):
+                self._times[node]["undone"] = self.now()
 
     @property
     def injections(self) -> list[Injection]:
@@ -83,11 +85,12 @@ class TrueSystem:
                 step=node.partition(".")[0],
                 at=at["injection"],
                 undo=at["undo began"],
+                undone=at["undone"],
                 recovery_from=at["undo"],
                 restart=at["undo"] < at["undo began"],
             )
             for node, at in self._times.items()
-            if {"injection", "undo began", "undo"} <= at.keys()
+            if {"injection", "undo", "undone"} <= at.keys()
         ]
 
     @property

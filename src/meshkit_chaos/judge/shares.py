@@ -18,7 +18,7 @@ from itertools import groupby, pairwise
 from msgspec import structs
 
 from meshkit_chaos.indicators import IndicatorPoint
-from meshkit_chaos.journal.record import PhaseSpan, Record
+from meshkit_chaos.journal.record import PhaseSpan, Record, fault_windows
 from meshkit_chaos.judge.indicators import bad_values, every_of, near_names
 from meshkit_chaos.judge.observation import observed
 from meshkit_chaos.judge.phrases import say, say_between, say_share
@@ -86,7 +86,7 @@ def judge_share(record: Record, objective: Objective, indicator: Indicator) -> F
     spans = spans_of(record, objective.during)
     if not spans:
         return finding(objective, "inconclusive", f"{indicator.name} was not judged: the run has no phase {objective.during}")
-    points = observed(record, indicator)
+    points = _without_handovers(record, observed(record, indicator))
     every = every_of(record, indicator)
     tolerance = Tolerance(given=_given(objective, indicator.kind), every=every)
     cells = tuple(cells_of(points, every, indicator.kind))
@@ -105,6 +105,19 @@ def judge_share(record: Record, objective: Objective, indicator: Indicator) -> F
         points=within,
         spans=spans,
     )
+
+
+def _without_handovers(record: Record, points: Sequence[IndicatorPoint]) -> Sequence[IndicatorPoint]:
+    """A round that spans an undo mixes answers from before and after it, so alone it does not split an outage in two."""
+    undos = [undo for window in fault_windows(record) if (undo := window.revert_intended) is not None]
+    known = list(points)
+    for place in range(1, len(points) - 1):
+        before, point, after = points[place - 1 : place + 2]
+        if (before.state, point.state, after.state) == ("bad", "good", "bad") and any(
+            point.start < undo < point.end for undo in undos
+        ):
+            known[place] = structs.replace(point, state="unknown", reason="its answers are from before and after an undo")
+    return known
 
 
 def _given(objective: Objective, kind: IndicatorKind) -> int | None:

@@ -84,8 +84,13 @@ def _certainly_good(instants: Sequence[Instant], question: Question, at: int) ->
         one.state == "bad" for one in before if one.end >= question.since
     ):
         return False  # the disturbance may be still to come
-    act = Instant(tick=before[-1].tick, start=at, end=at, state="good")
-    return at == question.until or not is_gap(before[-1], act, question.every)
+    return _is_recent(before[-1], question, at)
+
+
+def _is_recent(last: Instant, question: Question, at: int) -> bool:
+    """Whether no outage can hide between a sample and an instant, or the end of the watched time if that is earlier."""
+    instant = min(at, question.ended) if at == question.until else at
+    return not is_gap(last, Instant(tick=last.tick, start=instant, end=instant, state="good"), question.every)
 
 
 def _certainly_bad(instants: Sequence[Instant], question: Question, at: int) -> bool:
@@ -96,7 +101,7 @@ def _certainly_bad(instants: Sequence[Instant], question: Question, at: int) -> 
     last = next((place for place in range(first, len(instants)) if instants[place].start >= at), len(instants) - 1)
     around = instants[first : last + 1]
     unbroken = not any(is_gap(earlier, later, question.every) for earlier, later in pairwise(around))
-    return unbroken and all(one.state == "bad" for one in around)
+    return unbroken and _is_recent(around[-1], question, at) and all(one.state == "bad" for one in around)
 
 
 def _until(instants: Sequence[Instant], question: Question, end: int | None) -> Windowed:
