@@ -77,10 +77,10 @@ def whole(connection: AnyConnection, rows: Sequence[Row]) -> list[PastScenario]:
     return [scenario_of(row, past[row["result"]]) for row in rows]
 
 
-def batches(values: list[Any]) -> Iterator[list[Any]]:
-    """As many at a time as one IN list takes."""
-    for start in range(0, len(values), _AT_ONCE):
-        yield values[start : start + _AT_ONCE]
+def batches(values: list[Any], size: int = _AT_ONCE) -> Iterator[list[Any]]:
+    """Split values into lists of ``size``; the default is as many as one IN list takes."""
+    for start in range(0, len(values), size):
+        yield values[start : start + size]
 
 
 def _newest_of_each(connection: AnyConnection, names: Sequence[str], ask: Ask) -> list[Row]:

@@ -50,8 +50,8 @@ def forget_logs(history: History, old: Iterable[str]) -> int:
 
 def carry_out(history: History, going: Iterable[Fate]) -> int:
     """Throw them away; how many files went."""
-    # PostgreSQL has room for a few thousand locks, and each invocation takes one
-    for names in batches(sorted({fate.invocation.invocation for fate in going})):
+    # Each invocation takes one lock, and all PostgreSQL sessions share a lock table of fixed size.
+    for names in batches(sorted({fate.invocation.invocation for fate in going}), size=100):
         with history.database.writing() as connection:
             writing.share_marks(connection)
             for name in names:
