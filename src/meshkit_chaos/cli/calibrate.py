@@ -109,5 +109,5 @@ def _require_consent(place: RunTarget, *, allow_outage: bool) -> None:
         raise UsageError(
             f"calibrate takes down all {len(place.capabilities.members)} members of {place.description.name} at once, "
             "and it did not deploy that environment",
-            hint="add --allow-outage if nobody depends on it, or choose a disposable environment with --env FILE",
+            hint="add --allow-outage if an outage there is acceptable, or choose a disposable environment with --env FILE",
         )

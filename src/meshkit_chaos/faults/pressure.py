@@ -248,8 +248,8 @@ def _waited(aim: Aim, reading: Reading) -> str | None:
     saturated = any(figures[name] >= most * _SATURATED and figures[name] * seconds > most for name, most in limits.items())
     if figures["threads waiting"] or (saturated and seconds >= 1):
         return None
-    told = " and ".join(f"{figures[name]:.0f} {name}" for name in wanted)
-    return f"it was never held back: it wanted only {told} a second; give it less"
+    demand = " and ".join(f"{figures[name]:.0f} {name}" for name in wanted)
+    return f"it was never held back: it wanted only {demand} a second; give it less"
 
 
 def _io(aim: Aim) -> dict[str, int]:

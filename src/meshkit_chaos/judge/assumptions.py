@@ -229,10 +229,10 @@ def _bit(record: Record, node: InjectNode, window: FaultWindow | None) -> Findin
         return assumption(name, "invalid", sentence, evidence, hint=_HELD_HINT)
     blunt = [event for _, event in seen if not event.bit]
     if blunt:
-        told = listed(f"{event.member}: {event.detail}" for event in blunt)
+        members = listed(f"{event.member}: {event.detail}" for event in blunt)
         if all(event.detail.startswith(NOT_MEASURED) for event in blunt) or _toll_may_be_missed(record, window):
-            return assumption(name, "inconclusive", f"{node.step.fault} ({node.id}) is not proved on {told}", evidence)
-        return assumption(name, "invalid", f"the fault did not bite: {node.step.fault} ({node.id}) on {told}", evidence)
+            return assumption(name, "inconclusive", f"{node.step.fault} ({node.id}) is not proved on {members}", evidence)
+        return assumption(name, "invalid", f"the fault did not bite: {node.step.fault} ({node.id}) on {members}", evidence)
     unseen = sorted(set(window.members) - {event.member for _, event in seen})
     if unseen or not window.members:
         told = listed(unseen) if unseen else "any member: it had none"

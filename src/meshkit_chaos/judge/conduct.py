@@ -29,12 +29,12 @@ def judge_outcome(record: Record) -> Finding:
     if outcome == "completed" and not stops:
         return Finding(about="outcome", id="completed", verdict="pass", sentence="the run completed", evidence=_last(record))
     reason = listed(dict.fromkeys(_reasons(record) or (sentence for _, sentence in stops)))
-    told = {"crashed": "the run crashed: its journal has no end", "aborted": "the run was aborted"}.get(
+    ending = {"crashed": "the run crashed: its journal has no end", "aborted": "the run was aborted"}.get(
         outcome, "the run says that it completed, and yet it was disturbed"
     )
     if record.first(ev.WriterChanged) is not None:
-        told = "the run did not finish"
-    sentence = f"{told} ({reason})" if reason else told
+        ending = "the run did not finish"
+    sentence = f"{ending} ({reason})" if reason else ending
     return Finding(
         about="outcome", id="completed", verdict="inconclusive", sentence=sentence, evidence=evidence or _last(record)
     )

@@ -104,8 +104,8 @@ def bad_values(points: Iterable[IndicatorPoint], indicator: Indicator) -> str:
     if indicator.alert:
         return f"{indicator.name}: {reason}"
     turns = [value for value, _ in groupby(f"{point.value:g}" for point in bad)]
-    told = ", then ".join(turns[:_TURNS]) + (f", … {turns[-1]}" if len(turns) > _TURNS else "")
-    return f"{indicator.name} was {told} (expected {indicator.band})" + (f": {reason}" if reason else "")
+    course = ", then ".join(turns[:_TURNS]) + (f", … {turns[-1]}" if len(turns) > _TURNS else "")
+    return f"{indicator.name} was {course} (expected {indicator.band})" + (f": {reason}" if reason else "")
 
 
 def near_names(record: Record, query: str) -> str:

@@ -94,19 +94,21 @@ def _judge_from(
         delay = undo_delay(record, act.acknowledged, act.acknowledged + answer.measurement.lo)
         answer = replace(answer, measurement=structs.replace(answer.measurement, lo=answer.measurement.lo - delay))
     relapsed = question.cut_short and any(point.state == "bad" and point.end > question.ended for point in points)
-    told = _measured(objective, act, answer, question=question, points=points, relapsed=relapsed)
-    if told.verdict == "inconclusive" and found.ambiguous:
-        told = structs.replace(told, sentence=f"{told.sentence}; part of that time may belong to a later injection or undo")
-    if told.verdict == "fail":
+    result = _measured(objective, act, answer, question=question, points=points, relapsed=relapsed)
+    if result.verdict == "inconclusive" and found.ambiguous:
+        result = structs.replace(
+            result, sentence=f"{result.sentence}; part of that time may belong to a later injection or undo"
+        )
+    if result.verdict == "fail":
         since, until = answer.measurement.window
         values = bad_values((point for point in points if point.start >= since and point.end <= until), indicator)
-        told = structs.replace(told, hint="; ".join(filter(None, [values, told.hint])))
-    if objective.form == "converge" and indicator.kind == "state" and told.verdict != "fail":
-        told = structs.replace(told, sentence=told.sentence + _healed_by_undo(record, act, answer.measurement, instants))
-    if told.verdict == "pass" or objective.flaps == "allowed" or not answer.measurement.flaps:
-        return told
+        result = structs.replace(result, hint="; ".join(filter(None, [values, result.hint])))
+    if objective.form == "converge" and indicator.kind == "state" and result.verdict != "fail":
+        result = structs.replace(result, sentence=result.sentence + _healed_by_undo(record, act, answer.measurement, instants))
+    if result.verdict == "pass" or objective.flaps == "allowed" or not answer.measurement.flaps:
+        return result
     first = estimate(instants, replace(question, flaps_allowed=True))
-    return structs.replace(told, sentence=told.sentence + _first_recovery(first, answer.measurement))
+    return structs.replace(result, sentence=result.sentence + _first_recovery(first, answer.measurement))
 
 
 def finding(

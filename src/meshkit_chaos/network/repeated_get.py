@@ -130,7 +130,7 @@ class _Connection(asyncio.BufferedProtocol):
         return self._buffer
 
     def buffer_updated(self, nbytes: int) -> None:
-        if self._waiting is None:  # bytes that nobody requested must not become the next response
+        if self._waiting is None:  # unrequested bytes must not become the next response
             self.close()
             return
         try:

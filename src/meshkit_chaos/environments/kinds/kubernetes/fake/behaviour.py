@@ -13,7 +13,7 @@ class ClusterBehaviour:
     ``chaos_mesh``: with ``hung`` its controller does nothing; with ``no netem`` faults that need it never inject and never go.
     ``least_ready``: a disruption budget. ``baseline``: Pod Security refuses helpers. ``watch_errors``: 410 or 504 for each
     of the next watches. ``throttled``: so many requests get 429. ``ahead_s``: its clock, which ends durations and Leases.
-    ``stalled``: the API server answers nobody. ``cpu_demand`` and ``memory_demand``: a container meets any limit below these.
+    ``stalled``: the API server does not respond. ``cpu_demand`` and ``memory_demand``: a container meets any limit below these.
     """
 
     chaos_mesh: Literal["works", "absent", "hung", "no netem", "webhook down"] = "works"
