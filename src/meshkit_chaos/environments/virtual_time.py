@@ -5,10 +5,11 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import selectors
-from collections.abc import Coroutine
-from typing import Any, TypeVar
+from collections.abc import Callable, Coroutine
+from typing import Any, TypeVar, TypeVarTuple
 
 T = TypeVar("T")
+Args = TypeVarTuple("Args")
 
 _WALL_NS = 1_767_225_600_000_000_000  # 2026-01-01, an arbitrary fixed origin
 _ORIGIN_S = 1000.0
@@ -33,7 +34,7 @@ class _JumpingSelector(selectors.DefaultSelector):
 
 
 class VirtualTimeLoop(asyncio.SelectorEventLoop):
-    """Threads and real sockets have no place in it: for them no time would pass."""
+    """Real sockets have no place in it, because no time would pass for them. Work meant for a thread is done at once."""
 
     def __init__(self) -> None:
         selector = _JumpingSelector()
@@ -43,6 +44,14 @@ class VirtualTimeLoop(asyncio.SelectorEventLoop):
 
     def time(self) -> float:
         return self._virtual_now
+
+    def run_in_executor(self, executor: object, func: Callable[[*Args], T], *args: *Args) -> asyncio.Future[T]:  # noqa: ARG002
+        done: asyncio.Future[T] = self.create_future()
+        try:
+            done.set_result(func(*args))
+        except Exception as error:  # noqa: BLE001  # the future hands it to the caller
+            done.set_exception(error)
+        return done
 
     def jump(self, seconds: float) -> None:
         if seconds > 0:

@@ -13,7 +13,7 @@ from typing import Any, Final, Protocol
 
 from meshkit_chaos.errors import JournalUnwritable
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.blocks import encode_block
+from meshkit_chaos.journal.blocks import Block, encode_block
 from meshkit_chaos.journal.recorder import Recorder
 from meshkit_chaos.journal.samples import Round
 from meshkit_chaos.run.live_indicators import Sight
@@ -69,6 +69,7 @@ class Measuring:
         self._sampler: Sampling | None = None
         self._sight: Sight | None = None
         self._background: list[asyncio.Task[None]] = []
+        self._writing: asyncio.Task[None] | None = None
 
     @property
     def sight(self) -> Sight:
@@ -98,15 +99,21 @@ class Measuring:
     async def _flush_often(self) -> None:
         while True:
             await asyncio.sleep(self._flush_every_s)
-            self._flush()
+            await self._flush()
 
-    def _flush(self) -> None:
-        block = self._sampler.recorder.take_block() if self._sampler else None
-        if block is None:
-            return
+    async def _flush(self) -> None:
+        """Write what was sampled since the last flush. Blocks are written in order, and a cancellation loses none."""
+        if self._sampler is not None and (block := self._sampler.recorder.take_block()) is not None:
+            self._writing = asyncio.create_task(self._write(block, after=self._writing))
+        if self._writing is not None and not self._writing.done():
+            await asyncio.shield(self._writing)
+
+    async def _write(self, block: Block, *, after: asyncio.Task[None] | None) -> None:
+        if after is not None and not after.done():
+            await asyncio.wait([after])
         data = encode_block(block)
         try:
-            name = self._outlet.keep(data)
+            name = await asyncio.to_thread(self._outlet.keep, data)  # a slow disk must not make the probes late
         except JournalUnwritable as error:
             self._outlet.lose(error)
             return
@@ -123,5 +130,5 @@ class Measuring:
         for task in background:
             task.cancel()
         await asyncio.gather(*background, return_exceptions=True)
-        self._flush()
+        await self._flush()
         self._sampler = None
