@@ -51,6 +51,13 @@ def relay(hangs_for: float) -> Trouble:
     return trouble
 
 
+def distant_relay(ping_takes: float) -> Trouble:
+    async def trouble(loop: VirtualLoop) -> None:
+        through_relay("the relay", lambda: asyncio.sleep(ping_takes))
+
+    return trouble
+
+
 async def broken_lookup(loop: VirtualLoop) -> None:
     instrument_failed("the lookup failed")
     raise ConnectionError
@@ -70,6 +77,10 @@ CASES = {
     "a lookup that fails": (broken_lookup, 0.01, "unknown"),
     "a relay that hangs": (relay(3000), 0.01, "unknown"),
     "a relay that hangs for a while": (relay(1), 0.01, "unknown"),
+    "a slow member behind a relay that hangs briefly": (relay(0.4), 0.4, "unknown"),
+    "a very slow member behind a relay that hangs": (relay(1.2), 0.48, "unknown"),
+    "a frozen member behind a relay that hangs briefly": (relay(0.4), FROZEN, "bad"),
+    "a frozen member behind a distant relay": (distant_relay(0.3), FROZEN, "bad"),
     "a frozen member behind a relay": (relay(0), FROZEN, "bad"),
 }
 

@@ -8,11 +8,14 @@ variable, so the rule is the same for every kind of environment.
 from __future__ import annotations
 
 import asyncio
+import math
+from collections import deque
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar, Token
 from types import TracebackType
 from typing import Final
+from weakref import WeakKeyDictionary
 
 from meshkit_chaos.slo import Duration
 
@@ -26,9 +29,12 @@ _FIRST_STEP_S: Final = 0.005
 _JITTER_S: Final = 0.003
 """A timer of an idle event loop can be this late."""
 _NEARLY_OVER: Final = 0.75
+_HANG: Final = 0.2
+"""A ping that takes this share of the timeout longer than usual shows that the relay hung."""
+_PINGS_KEPT: Final = 64
 
 _current: ContextVar[Stopwatch | None] = ContextVar("stopwatch", default=None)
-_pings: dict[tuple[asyncio.AbstractEventLoop, str], asyncio.Task[str]] = {}
+_relays: WeakKeyDictionary[asyncio.AbstractEventLoop, dict[str, _Relay]] = WeakKeyDictionary()
 
 
 class Stopwatch:
@@ -143,12 +149,22 @@ class Stopwatch:
     async def _ping(self, ping: Ping) -> None:
         """A silent member and a hung relay look alike, so a slow request counts only once the relay has answered."""
         _current.set(None)
-        if problem := await asyncio.shield(_shared_ping(self._waiting_for, ping)):
+        relay = _relays.setdefault(self._loop, {}).setdefault(self._waiting_for, _Relay())
+        if problem := await relay.ping(ping):
             self._end(f"{self._waiting_for} {problem}")
         elif self.running:
             self._account()
+            self._discount(until=relay.last_hung(longer_than=_HANG * self._timeout))
             self._pinging, self._waiting_for = None, ""
             self._timer = self._next_step()
+
+    def _discount(self, *, until: float) -> None:
+        """A relay that hung may have held the request from the start, so the member's time begins when the hang ended."""
+        doubtful = self.counted - max(0.0, self._loop.time() - until)
+        if doubtful > 0:
+            self.counted -= doubtful
+            self.relayed += doubtful
+            self._pings_due = [self._timeout]
 
     def _end(self, trouble: str) -> None:
         self._trouble = self._trouble or trouble
@@ -177,10 +193,27 @@ class Stopwatch:
         self._relay = (name, ping)
 
 
-def _shared_ping(relay: str, ping: Ping) -> asyncio.Task[str]:
-    """Requests share one ping at a time, so that a slow relay does not get more work. It returns what is wrong, if anything."""
+class _Relay:
+    """Requests share one ping at a time, so that a slow relay does not get more work, and they share what the pings showed."""
 
-    async def once() -> str:
+    def __init__(self) -> None:
+        self._pinging: asyncio.Task[str] | None = None
+        self._pinged: deque[tuple[float, float]] = deque(maxlen=_PINGS_KEPT)
+
+    async def ping(self, ping: Ping) -> str:
+        """What is wrong with the relay, or an empty string."""
+        if self._pinging is None:
+            self._pinging = asyncio.create_task(self._once(ping))
+        return await asyncio.shield(self._pinging)
+
+    def last_hung(self, *, longer_than: float) -> float:
+        """When the last ping ended that took so many seconds longer than the quickest. A distant relay is always slow."""
+        slow = min(ended - began for began, ended in self._pinged) + longer_than
+        return max((ended for began, ended in self._pinged if ended - began > slow), default=-math.inf)
+
+    async def _once(self, ping: Ping) -> str:
+        loop = asyncio.get_running_loop()
+        began = loop.time()
         try:
             async with asyncio.timeout(LONGEST_PAUSE_S):
                 await ping()
@@ -188,13 +221,10 @@ def _shared_ping(relay: str, ping: Ping) -> asyncio.Task[str]:
             return "did not answer in time"
         except Exception as error:  # noqa: BLE001  # whatever is wrong with the relay, it is not the member
             return f"failed: {error}"
+        finally:
+            self._pinging = None
+            self._pinged.append((began, loop.time()))
         return ""
-
-    key = (asyncio.get_running_loop(), relay)
-    if key not in _pings:
-        _pings[key] = asyncio.create_task(once())
-        _pings[key].add_done_callback(lambda _: _pings.pop(key))
-    return _pings[key]
 
 
 class MemberTimeout:
