@@ -14,7 +14,7 @@ PLAIN = Case(
     seed=0,
     source="probe",
     need="majority",
-    counter=False,
+    counter="",
     interval=0.2,
     timeout=0.2,
     latency=0.004,
@@ -74,7 +74,7 @@ EXAMPLES = {
     "a slow start": (case([fault("restart")], within("recover", 5), need="all", boot_time=12), "fail"),
     "a slow stop": (case(ROLLING, within("recover", 2), need="all", stop_time=9), "pass"),
     "errors while a member starts": (
-        case([fault("restart")], within("recover", 2), outage(0, 0, 1), counter=True, boot_time=6),
+        case([fault("restart")], within("recover", 2), outage(0, 0, 1), counter="errors", boot_time=6),
         "pass",
     ),
     "a long outage with flaps allowed": (case(HELD, within("converge", 4, settle=0.2, **FLAPS), outage(0, 0, 20)), "fail"),
@@ -99,6 +99,46 @@ def test_each_time_belongs_to_one_injection(example: Case, verdict: str, source:
     example = replace(example, source="scrape" if example.counter and source == "probe" else source)
     result = run_case(example, plan_of(example))
     assert result.verdict["verdict"] == verdict, result.finding(example.objectives[0]["id"])
+
+
+SHORT = [fault("kill", hold=6)]
+PAUSED = [fault("pause", hold=4)]
+NEVER = {"stay": "ok", "id": "stay", "during": "hold"}
+COUNTER_EXAMPLES = {
+    "errors within tolerate": ("errors", case(SHORT, STAY, outage(0, 1, 2)), "pass"),
+    "errors just within tolerate": ("errors", case(SHORT, STAY, outage(0, 1.03, 2.98)), "inconclusive"),
+    "errors over tolerate": ("errors", case(SHORT, STAY, outage(0, 1, 4)), "fail"),
+    "brief errors in a long stall": ("errors", case(HELD, STAY, outage(0, 4, 1), troubles=stall(2, 8)), "inconclusive"),
+    "forbidden errors in a long stall": ("errors", case(HELD, NEVER, outage(0, 4, 1), troubles=stall(2, 8)), "fail"),
+    "errors just within allowed": ("errors", case(SHORT, NEVER | {"allowed": 0.3}, outage(0, 1.03, 1.79)), "inconclusive"),
+    "one error": ("errors", case(SHORT, NEVER, outage(0, 3, 0.001)), "fail"),
+    "errors well after a member resumes": ("errors", case(PAUSED, NEVER, outage(0, 1, 1, "undo")), "pass"),
+    "the usual few errors": ("noise", case(HELD, NEVER), "pass"),
+    "the usual few errors in a long stall": ("noise", case(HELD, NEVER, troubles=stall(2, 8)), "inconclusive"),
+    "many errors": ("noise", case(SHORT, NEVER, outage(0, 1, 2)), "fail"),
+    "steady progress": ("progress", case(HELD, NEVER), "pass"),
+    "no progress": ("progress", case(SHORT, NEVER, outage(0, 1, 2)), "fail"),
+    "no progress in a long stall": ("progress", case(HELD, NEVER, outage(0, 3, 5), troubles=stall(2, 8)), "inconclusive"),
+    "progress resumes just too late": ("progress", case(SHORT, within("converge", 2), outage(0, 0, 2.01)), "inconclusive"),
+}
+
+
+@pytest.mark.parametrize(("counter", "example", "verdict"), COUNTER_EXAMPLES.values(), ids=COUNTER_EXAMPLES)
+def test_a_counter_shows_only_between_which_scrapes_it_rose(counter: Any, example: Case, verdict: str) -> None:
+    """Neither the time between two scrapes nor the increase during a stall counts as a whole."""
+    example = replace(example, source="scrape", counter=counter)
+    result = run_case(example, plan_of(example))
+    assert result.verdict["verdict"] == verdict, result.finding(example.objectives[0]["id"])
+
+
+@pytest.mark.parametrize("source", ["scrape", "prometheus"])
+@pytest.mark.parametrize("hold", [2.01, 2.05, 2.1, 2.2])
+def test_an_error_next_to_a_phase_border_is_not_charged_to_the_other_phase(hold: float, source: Any) -> None:
+    """Members take 80 ms to answer, so an answer can show an error that came after the scrape was due."""
+    for delay, anchor, wrong in ((hold - 0.01, "injection", "pass"), (0.005, "undo", "fail")):
+        example = case([fault("kill", hold=hold)], NEVER, outage(0, delay, 0.001, anchor), counter="errors", latency=0.08)
+        example = replace(example, source=source)
+        assert run_case(example, plan_of(example)).verdict["verdict"] != wrong
 
 
 def test_a_stalled_runner_is_named_in_the_verdict() -> None:

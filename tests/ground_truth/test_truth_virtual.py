@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import ast
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from truth_laws import LEAST_DECIDED
-from truth_virtual import check_seeds
+from truth_cases import Case, case_of
+from truth_laws import LEAST_DECIDED, Tally
+from truth_virtual import check_seeds, plan_of, run_case
 
 QUICK, IN_CI, IN_ALL, AT_A_TIME = 30, 400, 20_000, 200
 
@@ -29,9 +31,20 @@ def test_verdicts_match_the_truth(seeds: range) -> None:
     assert min(tally.counts[name] for name in ("verdict pass", "verdict fail", "clear", "improved")) > 0, str(tally)
 
 
-def test_seeds_that_found_a_bug_stay_right() -> None:
-    """One had a round that spans an undo, and one a stall that hides the end of a relapse."""
-    assert check_seeds((11030, 11906)).wrong == []
+FOUND_A_BUG = {
+    "a round that spans an undo": case_of(11030, close_calls=False),
+    "a stall that hides the end of a relapse": case_of(11906, close_calls=False),
+    "a relay that hangs in front of a slow member": case_of(6525, close_calls=False),
+    "old errors of a member that resumes": replace(case_of(14570, close_calls=False), counter="errors"),
+}
+
+
+@pytest.mark.parametrize("case", FOUND_A_BUG.values(), ids=FOUND_A_BUG)
+def test_cases_that_found_a_bug_stay_right(case: Case) -> None:
+    """They are rare, so the seeds of CI would not find them again."""
+    tally = Tally()
+    tally.add(run_case(case, plan_of(case)))
+    assert (tally.counts["in scope"], tally.wrong) == (1, [])
 
 
 def test_the_oracle_shares_no_code_with_the_product() -> None:

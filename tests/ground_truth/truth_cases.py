@@ -1,7 +1,7 @@
 """Seeded test cases: a scenario, the outages that its faults cause, and the trouble in the instrument.
 
 A case does not depend on the kind of environment. Its members are called ``MEMBERS``. Each serves ``/health`` and ``/metrics``,
-with the gauge ``member_ok`` and the counter ``member_errors_total``. All times are seconds.
+with the gauge ``member_ok`` and the counter ``member_events_total``. All times are seconds.
 """
 
 from __future__ import annotations
@@ -17,6 +17,9 @@ NEEDS = {"any": 1, "majority": 2, "all": 3}
 URL = "http://${member.host}:${member.port.http}"
 
 Source = Literal["scrape", "probe", "prometheus"]
+Counter = Literal["", "errors", "noise", "progress"]
+"""What the counter counts: errors in an outage, a few errors always and many in an outage, or work outside of outages."""
+BANDS: dict[Counter, str] = {"errors": "== 0", "noise": "<= 100", "progress": ">= 1"}
 TroubleKind = Literal["stall", "late-probes", "slow-lookup", "hung-relay", "missed-scrapes"]
 _TROUBLES: dict[Source, tuple[TroubleKind, ...]] = {
     "scrape": ("stall", "late-probes", "slow-lookup", "hung-relay", "missed-scrapes"),
@@ -56,7 +59,7 @@ class Case:
     seed: int
     source: Source
     need: str
-    counter: bool
+    counter: Counter
     interval: float
     timeout: float
     latency: float
@@ -71,7 +74,8 @@ class Case:
     def period(self) -> float:
         """The sampling interval plus the time that one sample takes, which is the timeout where a member can hang."""
         hangs = any(outage.hangs for outage in self.outages) or '"fault": "pause"' in json.dumps(self.steps)
-        return self.interval + (self.timeout if hangs else self.latency)
+        scrapes = 2 if self.counter == "progress" else 1  # it takes two to see that a counter stands still
+        return scrapes * self.interval + (self.timeout if hangs else self.latency)
 
     def scenario_file(self, environment: str) -> str:
         scenario = {
@@ -91,7 +95,7 @@ class Case:
             probe = {"http": {"url": f"{URL}/health"}, "every": self.interval, "timeout": self.timeout, "need": self.need}
             return {"probe": probe}
         if self.counter:
-            return {"promql": "member_errors_total", "kind": "event"}
+            return {"promql": "member_events_total", "kind": "event", "good": BANDS[self.counter]}
         return {"promql": "sum(member_ok)", "good": f">= {NEEDS[self.need]}"}
 
     def improved(self) -> Case:
@@ -118,7 +122,7 @@ def _with_units(value: Any, key: str = "") -> Any:
     return f"{round(value * 100)}%" if key == "allowed" else value
 
 
-def case_of(seed: int, *, real: bool = False) -> Case:
+def case_of(seed: int, *, real: bool = False, close_calls: bool = True) -> Case:
     """With ``real``, the case is short, and its only trouble is a stalled runner, which SIGSTOP can bring about."""
     rng = Random(f"case/{seed}")
     source: Source = rng.choice(["scrape", "probe"] if real else ["scrape", "probe", "probe", "prometheus"])
@@ -134,12 +138,13 @@ def case_of(seed: int, *, real: bool = False) -> Case:
         return round(rng.uniform(least, most) * unit, 3)
 
     steps, injections = _steps(rng, span, may_pause=hangs)
-    counter = source != "probe" and rng.random() < 0.25
+    counts: Counter = "errors" if real else Random(f"counts/{seed}").choice(["errors", "errors", "noise", "progress"])
+    counter = counts if source != "probe" and rng.random() < 0.25 else ""
     outages = [
         outage
         for number in range(injections)
         for anchor in ("injection", "undo")
-        for outage in _outages(rng, span, anchor, number, everyone=counter, hangs=hangs and source == "probe")
+        for outage in _outages(rng, span, anchor, number, everyone=bool(counter), hangs=hangs and source == "probe")
     ]
     troubled = rng.random() < 0.5
     kinds = ("stall", "late-probes") if real else _TROUBLES[source]
@@ -157,7 +162,7 @@ def case_of(seed: int, *, real: bool = False) -> Case:
                 size=rng.uniform(0.3, 1.6) * timeout,
             )
         )
-    return Case(
+    case = Case(
         seed=seed,
         source=source,
         need=rng.choice(["any", "majority", "all"]),
@@ -172,6 +177,26 @@ def case_of(seed: int, *, real: bool = False) -> Case:
         outages=tuple(outages),
         troubles=tuple(troubles),
     )
+    return _close_call(case, Random(f"near/{seed}")) if close_calls else case
+
+
+def _close_call(case: Case, rng: Random) -> Case:
+    """In a third of the cases, move the limits close to the length of an outage, or its end close to an undo."""
+    finite = [outage for outage in case.outages if outage.length < math.inf]
+    if rng.random() > 1 / 3 or not finite:
+        return case
+    outage, step = rng.choice(finite), case.steps[0]
+
+    def near(seconds: float) -> float:
+        return round(max(2 * case.period, seconds + rng.choice([-1, 1]) * rng.random() ** 2 * case.period), 3)
+
+    if "hold" in step and rng.random() < 0.5:
+        return replace(case, steps=(step | {"hold": near(outage.delay + outage.length)}, *case.steps[1:]))
+    objectives = (
+        one | ({"tolerate": near(outage.length)} if "stay" in one else {"within": near(outage.delay + outage.length)})
+        for one in case.objectives
+    )
+    return replace(case, objectives=tuple(objectives))
 
 
 def _steps(rng: Random, span: Any, *, may_pause: bool) -> tuple[list[dict[str, Any]], int]:

@@ -33,7 +33,7 @@ def serve(name, host, port, shared):
         def do_GET(self):
             while (outage := outage_now(shared, name)) is not None and outage["hangs"]:
                 time.sleep(HEARTBEAT_S)
-            body = f"member_ok {int(outage is None)}\nmember_errors_total {errors[0]}\n".encode()
+            body = f"member_ok {int(outage is None)}\nmember_events_total {errors[0]}\n".encode()
             self.send_response(503 if outage is not None and self.path == "/health" else 200)
             self.send_header("Content-Length", str(len(body)))
             self.end_headers()

@@ -35,7 +35,7 @@ class Truth:
 
     ``watched_until`` is the end of the settle phase, and ``ended`` the end of all sampling. ``period`` is the sampling interval
     plus the time that one sample takes. ``slack`` is how uncertain the time of an injection or undo is,
-    and ``injecting`` how long an injection takes.
+    and ``injecting`` how long an injection takes. ``counter`` says what a counter counts, and is empty for other indicators.
     """
 
     outages: tuple[Span, ...]
@@ -47,7 +47,7 @@ class Truth:
     period: float
     slack: float
     injecting: float
-    counter: bool
+    counter: str
 
 
 @dataclass(frozen=True)
@@ -201,9 +201,10 @@ def _stay(objective: Objective, truth: Truth) -> Expected:
     spans = truth.phases.get(objective["during"], ())
     length, least = sum(end - start for start, end in spans), 2 * truth.period
     parts = [overlap([outage], [span]) for outage in truth.outages for span in spans]
-    if not spans or any(0 < part < least for part in parts):
+    shortest = 2 * truth.slack if truth.counter == "errors" else least  # a counter of errors misses nothing
+    if not spans or any(0 < part < shortest for part in parts):
         return Expected(None)
-    # By default two samples are tolerated, and an increase of a counter marks the whole time between two samples.
+    # By default two samples are tolerated, and nothing of a counter.
     lenient = objective.get("tolerate", 0 if truth.counter else 2 * truth.interval + truth.period)
     strict = objective.get("tolerate", 0 if truth.counter else 2 * truth.interval)
 
@@ -212,15 +213,15 @@ def _stay(objective: Objective, truth: Truth) -> Expected:
         counted = merged(outage for outage in outages if outage[1] - outage[0] > tolerated)
         return overlap(counted, spans) <= objective["allowed"] * length
 
-    near = truth.slack + truth.counter * truth.period
-    if (verdict := passes(strict, near)) != passes(lenient, -truth.slack):
+    if (verdict := passes(strict, truth.slack)) != passes(lenient, -truth.slack):
         return Expected(None)
-    far = near + truth.period
+    far = truth.slack + truth.period * (2 if truth.counter else 1)
     borders = [border for span in spans for border in span]
     apart = all(abs(instant - border) > far for outage in truth.outages for instant in outage for border in borders)
     long_enough = min(end - start for start, end in spans) >= least + far
     robust = passes(strict, far) == passes(lenient, -far) == verdict
-    return Expected(verdict, robust and long_enough and (apart or not verdict))
+    seen = all(part == 0 or part >= least for part in parts)
+    return Expected(verdict, robust and long_enough and seen and (apart or not verdict))
 
 
 def fewer_than(need: int, spans_by_member: Iterable[Sequence[Span]]) -> tuple[Span, ...]:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import math
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from random import Random
 
@@ -106,10 +106,19 @@ class TrueSystem:
         member = self.members_by_name[name]
         if not self.case.counter:
             return {"member_ok": float(end_of(member.failing, instant) is None)}
-        failing = merged(member.failing)
         started = max((start for start in member.start_times if start <= instant), default=0)
-        frozen = [(max(start, started), min(end, instant)) for start, end in member.frozen_during]
-        return {"member_errors_total": round(1000 * (overlap(failing, [(started, instant)]) - overlap(failing, frozen)))}
+
+        def running(spans: Iterable[Span], *, unless: Iterable[Span]) -> float:
+            paused = merged((max(start, started), min(end, instant)) for start, end in unless)
+            return overlap(merged(spans), [(started, instant)]) - overlap(merged(spans), paused)
+
+        errors = round(1e6 * running(member.failing, unless=member.frozen_during))
+        counts = {
+            "errors": errors,
+            "noise": errors + round(10 / self.case.interval * running([(0, instant)], unless=member.away)),
+            "progress": round(1e6 * running([(0, instant)], unless=[*member.away, *member.failing])),
+        }
+        return {"member_events_total": counts[self.case.counter]}
 
     def troubles(self, kind: TroubleKind, name: str, instant: float) -> Iterator[tuple[Trouble, float]]:
         """The troubles of a kind that affect a member at an instant, each with its end."""
@@ -164,7 +173,7 @@ class TrueSystem:
             with instrument_time("the address lookup"):
                 await asyncio.sleep(trouble.size if trouble.size < 1.2 * self.case.timeout else end - self.now())
         if any(trouble.kind == "hung-relay" for trouble in self.case.troubles):
-            through_relay("the port-forward", pass_relay)
+            through_relay(f"the port-forward to {name}", pass_relay)
             await pass_relay()
 
     def misses_scrape(self, name: str, instant: float) -> bool:

@@ -9,6 +9,8 @@ news is not an increase of 0.
 
 from __future__ import annotations
 
+from typing import Final
+
 from msgspec import Struct
 from msgspec.structs import replace
 
@@ -22,11 +24,18 @@ from meshkit_chaos.promql.emptiness import why_empty
 from meshkit_chaos.promql.selection import latest
 from meshkit_chaos.promql.series import Labels, label
 
+_LONG_STEP: Final = 1.5
+"""Two samples that are more intervals apart than this do not show the increase of one interval."""
+_Spans = tuple[tuple[int, int], ...]
+
 
 class CounterSpan(Struct, frozen=True, kw_only=True):
     """The time between two rounds. ``increase`` is None where it is not known, and ``reason`` says why.
 
-    ``doubt``: why more than ``increase`` may have happened. ``rose``: between which instants the increase was.
+    ``doubt``: why more than ``increase`` may have happened. ``rose``: the spans in which the increase can have happened.
+
+    Where samples were missed, ``increase`` covers several intervals. Each of them then had at least ``least``, and ``mean`` on
+    average.
     """
 
     tick: int
@@ -35,7 +44,9 @@ class CounterSpan(Struct, frozen=True, kw_only=True):
     increase: float | None
     reason: str = ""
     doubt: str = ""
-    rose: tuple[int, int] | None = None
+    rose: _Spans = ()
+    least: float = 0
+    mean: float = 0
 
 
 class _Step(Struct, frozen=True):
@@ -43,8 +54,8 @@ class _Step(Struct, frozen=True):
 
     rise: float
     doubt: str
-    start: int
-    end: int
+    when: _Spans
+    intervals: float
 
 
 class _Seen(Struct, frozen=True):
@@ -69,11 +80,11 @@ class _Look(Struct, frozen=True):
 class Counters:
     """Followed round by round, oldest first.
 
-    Without ``attendance`` a counter that is gone although its member answers is left out.
+    Without ``attendance`` a counter that is gone although its member answers is left out. ``every``: ns between rounds.
     """
 
-    def __init__(self, evaluator: Evaluator, attendance: Attendance | None) -> None:
-        self._evaluator, self._attendance = evaluator, attendance
+    def __init__(self, evaluator: Evaluator, attendance: Attendance | None, *, every: int) -> None:
+        self._evaluator, self._attendance, self._every = evaluator, attendance, every
         self._earlier: _Look | None = None
         self._since = 0
         self._last: dict[Labels, _Seen] = {}
@@ -87,7 +98,7 @@ class Counters:
         instants = self._instants(storage, a_round.tick)
         for labels, value in later.values.items():
             last, sampled = self._last.get(labels), instants.get(labels, a_round.tick)
-            step = last.step if last is not None and last.sampled == sampled else self._step(labels, later, facts)
+            step = last.step if last is not None and last.sampled == sampled else self._step(labels, later, facts, sampled)
             self._last[labels] = _Seen(value, sampled, since, step)
         earlier, self._earlier, self._since = self._earlier, later, since
         steps = [step for labels in later.values if (step := self._last[labels].step) is not None]
@@ -102,27 +113,34 @@ class Counters:
             if (newest := latest(series, tick - offset, self._evaluator.settings)) is not None
         }
 
-    def _step(self, labels: Labels, later: _Look, facts: Facts) -> _Step | None:
+    def _step(self, labels: Labels, later: _Look, facts: Facts, sampled: int) -> _Step | None:
         """None where there is nothing to compare a new sample with."""
         earlier, last = self._earlier, self._last.get(labels)
         if earlier is None or (earlier.reason and last is None):
             return None
         rise, doubt = _rise(labels, later.values[labels], last, later, facts.windows, present=labels in earlier.values)
-        since = self._since
-        if last is not None and earlier.reason:
-            since = last.since
-        elif last is not None and labels not in earlier.values:
-            since = min(since, _counting_since(label(labels, "member"), (last.since, since), facts.windows))
-        return _Step(rise, doubt, since, later.round.end)
+        when: _Spans = ((self._since, later.round.end),)
+        if last is not None and (earlier.reason or labels not in earlier.values):
+            when = _counting(label(labels, "member"), min(last.since, self._since), later.round.end, facts.windows)
+        intervals = (sampled - last.sampled) / self._every if last is not None and self._every else 1
+        return _Step(rise, doubt, when, intervals if intervals > _LONG_STEP else 1)
 
 
-def _counting_since(member: str, unseen: tuple[int, int], windows: tuple[FaultWindow, ...]) -> int:
-    """Since when a member that is seen again may have counted unseen, such as while it started."""
+def _counting(member: str, since: int, until: int, windows: tuple[FaultWindow, ...]) -> _Spans:
+    """When a member that was not seen between two instants can have counted what it reports now.
+
+    A new process counts from its start. A paused one also reports what it counted between its last scrape and the pause.
+    """
     for window in windows:
-        if member in window.members and window.silences and unseen[0] <= window.intended <= unseen[1]:
-            stopped = window.fault in CATALOGUE and CATALOGUE[window.fault].silences and not window.restarts
-            return min(window.revert_intended or unseen[1], unseen[1]) if stopped else window.intended
-    return unseen[0]
+        if member not in window.members or not window.silences or not since <= window.intended <= until:
+            continue
+        if window.restarts:
+            return ((window.intended, until),)
+        back = window.revert_intended
+        if window.fault in CATALOGUE and CATALOGUE[window.fault].silences and back is not None and back <= until:
+            replaced = member in restarted_during((window,), since, until)
+            return ((back, until),) if replaced else ((since, window.acted or back), (back, until))
+    return ((since, until),)
 
 
 def _look(storage: Storage, evaluator: Evaluator, a_round: Round, windows: tuple[FaultWindow, ...]) -> _Look:
@@ -154,8 +172,16 @@ def _span(earlier: _Look, later: _Look, steps: list[_Step]) -> CounterSpan:
     doubts += [lack or _vanished(labels, later.held) for labels in earlier.values.keys() - later.values.keys()] or [lack]
     doubt = "; ".join(sorted(set(filter(None, doubts))))
     rises = [step for step in steps if step.rise]
-    rose = (min(step.start for step in rises), max(step.end for step in rises)) if rises else None
-    return CounterSpan(tick=later.round.tick, start=start, end=end, increase=increase, doubt=doubt, rose=rose)
+    return CounterSpan(
+        tick=later.round.tick,
+        start=start,
+        end=end,
+        increase=increase,
+        doubt=doubt,
+        rose=tuple(sorted({span for step in rises for span in step.when})),
+        least=sum(step.rise for step in rises if step.intervals == 1),
+        mean=sum(step.rise / step.intervals for step in rises),
+    )
 
 
 def _rise(

@@ -41,7 +41,8 @@ class IndicatorPoint(Struct, frozen=True, kw_only=True):
     ``tick`` is when the round was due, ``start`` when its first request left (for a span: that of the earlier round; where the
     query reads other sources too: that of their rounds), ``end`` when its last answer came. ``value`` is the query's value, for
     a span the increase of the counter. ``reason`` says why a point is unknown, or what made it bad.
-    ``lost``: it is unknown because a probe had trouble in the instrument.
+    ``lost``: it is unknown because a probe had trouble in the instrument. ``rose``: when the increase can have happened that
+    made a span bad.
     """
 
     tick: int
@@ -51,6 +52,7 @@ class IndicatorPoint(Struct, frozen=True, kw_only=True):
     state: Goodness
     reason: str = ""
     lost: bool = False
+    rose: tuple[tuple[int, int], ...] = ()
 
 
 def without_lost(points: Sequence[IndicatorPoint]) -> Sequence[IndicatorPoint]:
@@ -93,7 +95,8 @@ class Follower:
             return unknown(a_round, self._broken)
         if self._looking is None:
             evaluator = Evaluator(self._query, facts.settings(self.source), PrometheusView(self._query, facts.scrape_config))
-            self._looking = _Looking(self._indicator, evaluator, sampled, a_round)
+            every = self._probes[self.source].every.ns if self.source in self._probes else facts.scrape_every
+            self._looking = _Looking(self._indicator, evaluator, sampled, a_round, every=every)
         if not self._others:
             return self._looking.at(sampled, a_round, facts)
         known = {source: _last_by(sampled.rounds_of(source), a_round.end) for source in self._others}
@@ -121,7 +124,7 @@ class Follower:
 class _Looking:
     """The memory that a query needs from round to round. Of samples that grow no more, a quick look may spare a slow one."""
 
-    def __init__(self, indicator: Indicator, evaluator: Evaluator, sampled: Sampled, first: Round) -> None:
+    def __init__(self, indicator: Indicator, evaluator: Evaluator, sampled: Sampled, first: Round, *, every: int) -> None:
         self._indicator, self._evaluator = indicator, evaluator
         unbroken = False
         if isinstance(sampled, Samples):
@@ -130,7 +133,7 @@ class _Looking:
         skip = indicator.missing == "skip"
         attendance = None if skip else Attendance(evaluator, unbroken=unbroken)
         self._attendance = attendance
-        self._counters = Counters(evaluator, attendance) if indicator.kind == "event" else None
+        self._counters = Counters(evaluator, attendance, every=every) if indicator.kind == "event" else None
         self._age = RuleAge(evaluator, first.source)
         self._sample_age = SampleAge(evaluator, sampling_began=first.start)
         self._assessor = Assessor(indicator, evaluator)
@@ -202,9 +205,18 @@ def _classified(span: CounterSpan, band: Band) -> IndicatorPoint:
     reason = span.reason if state == "unknown" else ""
     if state == "good" and span.doubt:
         state, reason = "unknown", span.doubt
-    too_many = state == "bad" and band.assess(0) == "good"
-    start, end = span.rose if too_many and span.rose else (span.start, span.end)
-    return IndicatorPoint(tick=span.tick, start=start, end=end, value=span.increase, state=state, reason=reason)
+    elif state != "unknown" and not _holds_for_one_interval(span, band):
+        state, reason = "unknown", "samples are missing, so the increase within one interval is unknown"
+    rose = span.rose if state == "bad" and band.assess(0) == "good" else ()
+    start, end = (min(rose)[0], max(until for _, until in rose)) if rose else (span.start, span.end)
+    return IndicatorPoint(tick=span.tick, start=start, end=end, value=span.increase, state=state, reason=reason, rose=rose)
+
+
+def _holds_for_one_interval(span: CounterSpan, band: Band) -> bool:
+    """The band is about the increase within one interval, and a span may cover several."""
+    if band.assess(span.increase) == "good":
+        return band.assess(span.least) == "good"
+    return band.assess(span.mean) == "bad" and not span.mean < band.value < (span.increase or 0)
 
 
 def _last_by(rounds: Sequence[Round], end: int) -> Round | None:

@@ -17,7 +17,7 @@ from meshkit_chaos.indicators.following import without_lost
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.record import FaultWindow, PhaseSpan, Record, fault_windows, phase_spans
 from meshkit_chaos.judge.estimator import missing_rounds
-from meshkit_chaos.judge.indicators import every_of, instants_of, near_names, series_of
+from meshkit_chaos.judge.indicators import every_of, instants_of, judged_as, near_names, series_of
 from meshkit_chaos.judge.phrases import counted, listed, say, say_share
 from meshkit_chaos.judge.pinning import PASTE, quiet_scenario
 from meshkit_chaos.judge.shares import bad_share
@@ -193,7 +193,7 @@ def _unwatched(
         return f"it lasted {say(span.end - span.start)} instead of {say(wanted)}"
     near = tuple(point for point in points if point.start >= proving.start)
     missing = missing_rounds(instants_of(near, indicator.band), every=every, start=proving.start, end=span.end)
-    if missing and indicator.kind == "state":
+    if missing and judged_as(indicator) == "state":
         return f"rounds are missing for {say(missing)}"
     return ""
 

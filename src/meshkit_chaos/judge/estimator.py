@@ -14,7 +14,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
-from itertools import groupby, pairwise
+from itertools import accumulate, groupby, pairwise
 from typing import Final, Literal
 
 from msgspec import Struct
@@ -97,7 +97,7 @@ class NotSeen:
 def estimate(instants: Sequence[Instant], question: Question) -> MeasuredInterval | NotSeen:
     """Answer the question from instants in order of their ticks."""
     window = windowed(instants, question)
-    seen = any(instant.state == "bad" and instant.start >= question.since for instant in window)
+    seen = any(instant.state == "bad" and _shows_the_fault(instant, question) for instant in window)
     unknown = sum(instant.state == "unknown" for instant in window)
     if question.required and not seen:
         return NotSeen(
@@ -112,6 +112,12 @@ def estimate(instants: Sequence[Instant], question: Question) -> MeasuredInterva
         unknown=unknown,
         late_onset=bracket.late_onset,
     )
+
+
+def _shows_the_fault(instant: Instant, question: Question) -> bool:
+    """The increase that a paused member reports when it resumes reaches back to its last scrape before the fault."""
+    late = question.kind == "event" and instant.tick - question.since > _GAP_ROUNDS * question.every
+    return late or instant.start >= question.since
 
 
 def windowed(instants: Sequence[Instant], question: Question) -> tuple[Instant, ...]:
@@ -297,9 +303,9 @@ def _flaps(window: Sequence[Instant]) -> int:
 
 def _bad_time(window: Sequence[Instant]) -> int:
     """The area under bad time: each bad instant lasts until the next one starts."""
-    starts = [instant.start for instant in window[1:]]
-    ends = [*starts, *(instant.end for instant in window[-1:])]
-    return sum(max(0, end - instant.start) for instant, end in zip(window, ends, strict=True) if instant.state == "bad")
+    starts = list(accumulate((instant.start for instant in window), max))
+    ends = [*starts[1:], *(instant.end for instant in window[-1:])]
+    return sum(max(0, end - start) for one, start, end in zip(window, starts, ends, strict=True) if one.state == "bad")
 
 
 def deciding_interval(measurement: Measurement, *, fixed: int) -> int | None:

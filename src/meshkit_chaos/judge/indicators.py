@@ -18,7 +18,7 @@ from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.record import Record
 from meshkit_chaos.judge.estimator import Instant
 from meshkit_chaos.promql import EvaluationSettings, PromQLError, parse
-from meshkit_chaos.slo import Band, Indicator, Probe
+from meshkit_chaos.slo import Band, Indicator, IndicatorKind, Probe
 
 _TURNS: Final = 3
 
@@ -76,6 +76,11 @@ def every_of(record: Record, indicator: Indicator) -> int:
     if source != SCRAPE and source in probes:
         return probes[source].every.ns
     return record.started.plan.round_every.ns if record.started is not None else 0
+
+
+def judged_as(indicator: Indicator) -> IndicatorKind:
+    """A counter that must keep rising is judged like a state: a good span shows only that it rose at some time in that span."""
+    return "event" if indicator.kind == "event" and indicator.band.assess(0) == "good" else "state"
 
 
 def instants_of(points: tuple[IndicatorPoint, ...], band: Band) -> tuple[Instant, ...]:

@@ -13,7 +13,7 @@ from meshkit_chaos.indicators import IndicatorPoint
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.record import FaultWindow, Record, phase_spans
 from meshkit_chaos.judge.estimator import Question
-from meshkit_chaos.judge.indicators import every_of, series_of
+from meshkit_chaos.judge.indicators import every_of, judged_as, series_of
 from meshkit_chaos.judge.struck import struck
 from meshkit_chaos.judge.windows import LaterActs
 from meshkit_chaos.plan import counted_from, step_of
@@ -131,7 +131,7 @@ def _revert(windows: Sequence[FaultWindow]) -> Act | str:
 def question_of(record: Record, objective: Objective, indicator: Indicator, act: Act) -> Question:
     """What the estimator is asked about a ``converge`` or ``recover`` objective."""
     return Question(
-        kind=indicator.kind,
+        kind=judged_as(indicator),
         since=act.since,
         origin=(act.begun, act.acknowledged),
         limit=objective.within.ns if objective.within else 0,

@@ -1,8 +1,9 @@
 """``stay`` objectives: for how long of a phase an indicator was out of its band, as one finding.
 
 An outage is only seen where somebody looks. It lasted at least from the first bad look to the last one, and at most from the
-good one before to the good one behind: what was bad is an interval, as every time is. (An event indicator's spans have no gaps:
-each is bad as a whole.) One that was first seen after the phase belongs to what came then, such as the fault.
+good one before to the good one behind: what was bad is an interval, as every time is. One that was first seen after the phase
+belongs to what came then, such as the fault. A counter shows only between which two scrapes it rose: its outage lasted at least
+from the end of the first such span to the start of the last, and at most for all of them.
 
 Bad stretches no longer than ``tolerate`` do not count; the sentence tells them all the same. Unknown time cannot hide anything:
 a pass must hold had all of it been bad, and a fail had all of it been good. A phase without a known good round never passes.
@@ -10,16 +11,16 @@ a pass must hold had all of it been bad, and a fail had all of it been good. A p
 
 from __future__ import annotations
 
-import math
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from itertools import groupby, pairwise
+from typing import NamedTuple
 
 from msgspec import structs
 
 from meshkit_chaos.indicators import IndicatorPoint
 from meshkit_chaos.journal.record import PhaseSpan, Record, fault_windows
-from meshkit_chaos.judge.indicators import bad_values, every_of, near_names
+from meshkit_chaos.judge.indicators import bad_values, every_of, judged_as, near_names
 from meshkit_chaos.judge.observation import observed
 from meshkit_chaos.judge.phrases import say, say_between, say_share
 from meshkit_chaos.judge.spans import spans_of
@@ -29,6 +30,7 @@ from meshkit_chaos.slo import Goodness, Indicator, IndicatorKind, Objective
 
 _GAP_ROUNDS = 1.5  # beyond this a round is missing
 _TOLERATED_ROUNDS = 2  # a clean hand-over inside one round can show none or two
+_LONGEST_SPAN_ROUNDS = 3.5  # a server's scrapes of two rounds, and the time that they take
 _MS = 10**6
 
 
@@ -55,6 +57,13 @@ class _Stretch:
     most: tuple[int, int]
     unknown: bool
     unfinished: bool
+
+
+class _Outages(NamedTuple):
+    """The stretches that were bad, and those that were bad or unknown."""
+
+    bad: tuple[_Stretch, ...]
+    doubtful: tuple[_Stretch, ...]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -89,11 +98,11 @@ def judge_share(record: Record, objective: Objective, indicator: Indicator) -> F
     points = _without_handovers(record, observed(record, indicator))
     every = every_of(record, indicator)
     tolerance = Tolerance(given=_given(objective, indicator.kind), every=every)
-    cells = tuple(cells_of(points, every, indicator.kind))
-    if indicator.kind == "event":
-        cells = _placed(cells, points[1:], spans)
-    share = measure(cells, spans, tolerance=tolerance, allowed=objective.allowed.value)
-    good = any(_is_of(point, span, indicator.kind) for point in points if point.state == "good" for span in spans)
+    kind = judged_as(indicator)
+    cells = _padded(tuple(cells_of(points, every, kind)), spans, every)
+    outages = _of_counter(points, cells, spans, every) if kind == "event" else _of_state(cells)
+    share = _share(cells, outages, spans, tolerance=tolerance, allowed=objective.allowed.value)
+    good = any(_is_of(point, span, kind) for point in points if point.state == "good" for span in spans)
     within = [point for point in points if any(point.end >= span.start and point.start <= span.end for span in spans)]
     return _told(
         record,
@@ -101,7 +110,7 @@ def judge_share(record: Record, objective: Objective, indicator: Indicator) -> F
         indicator,
         verdict=verdict_of(share, any_good=good),
         share=share,
-        forgiven=forgiven(cells, spans, tolerance=tolerance),
+        forgiven=_forgiven(outages, spans, tolerance=tolerance),
         points=within,
         spans=spans,
     )
@@ -154,47 +163,93 @@ def bad_share(points: Sequence[IndicatorPoint], span: PhaseSpan, *, every: int, 
     return bad / (span.end - span.start) if span.end > span.start else 0.0
 
 
-def _placed(cells: Sequence[LookSpan], points: Sequence[IndicatorPoint], spans: Sequence[PhaseSpan]) -> tuple[LookSpan, ...]:
-    """An event that was seen over the border of a phase may have been on either side of it.
+def _of_state(cells: Sequence[LookSpan]) -> _Outages:
+    return _Outages(
+        bad=tuple(_stretches(cells, lambda cell: cell.state == "bad")),
+        doubtful=tuple(_stretches(cells, lambda cell: cell.state != "good")),
+    )
 
-    Where a server scrapes, it may be older than the round before: from its member's last scrape on.
-    """
-    borders = [border for span in spans for border in (span.start, span.end)]
-    placed: list[LookSpan] = []
-    doubtful_from = math.inf
-    for cell, point in zip(reversed(cells), reversed(points), strict=True):
-        since = min(cell.start, point.start)
-        over = cell.state == "bad" and any(since < border < cell.end for border in borders)
-        if over:
-            doubtful_from = min(doubtful_from, since)
-        unknown = over or (cell.state == "good" and cell.end > doubtful_from)
-        placed.append(replace(cell, state="unknown") if unknown else cell)
-    return tuple(reversed(placed))
+
+def _of_counter(
+    points: Sequence[IndicatorPoint], cells: Sequence[LookSpan], spans: Sequence[PhaseSpan], every: int
+) -> _Outages:
+    """Any time in which an increase can have happened is doubtful. Only an increase that lies inside the phase is certain."""
+    possible = [when for point in points if point.state != "good" for when in point.rose or ((point.start, point.end),)]
+    possible += [(cell.start, cell.end) for cell in cells if cell.state == "unknown"]
+    union = _union(possible)
+    going_on = union[-1:] if cells[-1].state != "good" else []
+    doubtful = tuple(_Stretch(*when, (0, 0), when, unknown=False, unfinished=when in going_on) for when in union)
+    return _Outages(bad=tuple(_burst(burst, spans) for burst in _bursts(points, every)), doubtful=doubtful)
+
+
+def _bursts(points: Sequence[IndicatorPoint], every: int) -> Iterator[list[IndicatorPoint]]:
+    """Runs of bad spans. A span that is longer than usual may hide a break between two outages, so it stands alone."""
+    burst: list[IndicatorPoint] = []
+    for earlier, point in zip([*points[:1], *points], points, strict=False):
+        alone = point.tick - earlier.tick > _GAP_ROUNDS * every or point.end - point.start > _LONGEST_SPAN_ROUNDS * every
+        if burst and (alone or point.state != "bad"):
+            yield burst
+            burst = []
+        if point.state == "bad" and alone:
+            yield [point]
+        elif point.state == "bad":
+            burst.append(point)
+    if burst:
+        yield burst
+
+
+def _burst(points: Sequence[IndicatorPoint], spans: Sequence[PhaseSpan]) -> _Stretch:
+    first, last = min(point.end for point in points), max(point.start for point in points)
+    most = (min(point.start for point in points), points[-1].end)
+    inside = [
+        point for point in points if point.rose and all(_inside(*when, spans) == when[1] - when[0] for when in point.rose)
+    ]
+    if not inside:
+        least = (first, first)
+    elif _inside(first, last, spans):
+        least = (first, last)
+    else:
+        least = (inside[0].end - 1, inside[0].end)
+    return _Stretch(*most, least, most, unknown=False, unfinished=False)
+
+
+def _union(spans: Sequence[tuple[int, int]]) -> list[tuple[int, int]]:
+    union: list[tuple[int, int]] = []
+    for start, end in sorted(spans):
+        if union and start <= union[-1][1]:
+            union[-1] = (union[-1][0], max(union[-1][1], end))
+        else:
+            union.append((start, end))
+    return union
 
 
 def measure(cells: Sequence[LookSpan], spans: Sequence[PhaseSpan], *, tolerance: Tolerance, allowed: float) -> Share:
-    """The share's numbers; stretches are followed beyond the phase's ends, and counted inside it."""
+    """The share of a state indicator."""
     padded = _padded(cells, spans, tolerance.every)
-    bad = tuple(_stretches(padded, lambda cell: cell.state == "bad"))
-    doubtful = tuple(_stretches(padded, lambda cell: cell.state != "good"))
-    counted = [stretch for stretch in bad if tolerance.surely_over(stretch)]
-    perhaps = [stretch for stretch in doubtful if tolerance.perhaps_over(stretch)]
+    return _share(padded, _of_state(padded), spans, tolerance=tolerance, allowed=allowed)
+
+
+def _share(
+    cells: Sequence[LookSpan], outages: _Outages, spans: Sequence[PhaseSpan], *, tolerance: Tolerance, allowed: float
+) -> Share:
+    """The share's numbers; stretches are followed beyond the phase's ends, and counted inside it."""
+    seen = tuple(_stretches(cells, lambda cell: cell.state == "bad"))
+    counted = [stretch for stretch in outages.bad if tolerance.surely_over(stretch)]
+    perhaps = [stretch for stretch in outages.doubtful if tolerance.perhaps_over(stretch)]
     return Share(
-        observed=sum(_inside(cell.start, cell.end, spans) for cell in padded),
-        bad=sum(_inside(one.start, one.end, spans) for one in bad if tolerance.perhaps_over(one)),
-        unknown=sum(_inside(cell.start, cell.end, spans) for cell in padded if cell.state == "unknown"),
-        longest=max((_overlap(one.start, one.end, span) for one in bad for span in spans), default=0),
+        observed=sum(_inside(cell.start, cell.end, spans) for cell in cells),
+        bad=sum(_inside(one.start, one.end, spans) for one in seen if tolerance.perhaps_over(one)),
+        unknown=sum(_inside(cell.start, cell.end, spans) for cell in cells if cell.state == "unknown"),
+        longest=max((_overlap(one.start, one.end, span) for one in seen for span in spans), default=0),
         allowed=allowed,
         least=sum(_inside(*one.least, spans) for one in counted),
         most=sum(_overlap(*one.most, span) for one in perhaps for span in spans if one.start < span.end),
     )
 
 
-def forgiven(cells: Sequence[LookSpan], spans: Sequence[PhaseSpan], *, tolerance: Tolerance) -> tuple[int, int]:
+def _forgiven(outages: _Outages, spans: Sequence[PhaseSpan], *, tolerance: Tolerance) -> tuple[int, int]:
     """For how long, at least and at most, it was bad in stretches that are tolerated."""
-    padded = _padded(cells, spans, tolerance.every)
-    bad = _stretches(padded, lambda cell: cell.state == "bad")
-    left = [one for one in bad if not tolerance.perhaps_over(one) and _inside(one.start, one.end, spans)]
+    left = [one for one in outages.bad if not tolerance.perhaps_over(one) and _inside(one.start, one.end, spans)]
     return sum(_inside(*one.least, spans) for one in left), sum(_inside(*one.most, spans) for one in left)
 
 
@@ -287,15 +342,18 @@ def _told(
     else:
         bad, allowed = _shares_told(share, forgiven, during=f"{say(share.observed)} during {during}")
         unknown = f", unknown for {say(share.unknown)}" if share.unknown else ""
+        longest = f", longest stretch {say(share.longest)}" if indicator.kind == "state" else ""
         sentence = {
             "pass": f"{name} stayed good: {bad} {allowed}",
-            "fail": f"{name} did not stay good: {bad} {allowed}, longest stretch {say(share.longest)}",
+            "fail": f"{name} did not stay good: {bad} {allowed}{longest}",
         }.get(verdict, f"it is not known whether {name} stayed good: {bad}{unknown} {allowed}")
     reasons = unknown_reasons(tuple(points), (spans[0].start, spans[-1].end))
     hints = [told] if verdict == "fail" and (told := bad_values(points, indicator)) else []
     hints += [f"unknown because {reasons}"] if reasons and verdict != "pass" else []
     if verdict == "inconclusive" and (seen := observed(record, indicator)) and seen[-1].state == "bad":
         hints.append(f"{name} was still bad when the run ended, so the length of that outage is unknown")
+    if verdict == "inconclusive" and any(point.rose for point in points):
+        hints.append("a counter shows only between which two scrapes it rose; scrape more often to narrow that down")
     if forgiven[1] and objective.tolerate is None:
         hints.append("two rounds are tolerated where nothing is said; `tolerate: 0s` tolerates none")
     if verdict == "inconclusive" and (near := near_names(record, indicator.query)):
