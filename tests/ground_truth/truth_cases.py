@@ -17,9 +17,9 @@ NEEDS = {"any": 1, "majority": 2, "all": 3}
 URL = "http://${member.host}:${member.port.http}"
 
 Source = Literal["scrape", "probe", "prometheus"]
-Counter = Literal["", "errors", "noise", "progress"]
-"""What the counter counts: errors in an outage, a few errors always and many in an outage, or work outside of outages."""
-BANDS: dict[Counter, str] = {"errors": "== 0", "noise": "<= 100", "progress": ">= 1"}
+Counter = Literal["", "errors", "noise", "progress", "throughput"]
+"""Errors in an outage; 10 per member and interval besides those; work outside of outages; 10 per member and interval of it."""
+BANDS: dict[Counter, str] = {"errors": "== 0", "noise": "<= 40", "progress": ">= 1", "throughput": ">= 7"}
 TroubleKind = Literal["stall", "late-probes", "slow-lookup", "hung-relay", "missed-scrapes"]
 _TROUBLES: dict[Source, tuple[TroubleKind, ...]] = {
     "scrape": ("stall", "late-probes", "slow-lookup", "hung-relay", "missed-scrapes"),
@@ -74,7 +74,7 @@ class Case:
     def period(self) -> float:
         """The sampling interval plus the time that one sample takes, which is the timeout where a member can hang."""
         hangs = any(outage.hangs for outage in self.outages) or '"fault": "pause"' in json.dumps(self.steps)
-        scrapes = 2 if self.counter == "progress" else 1  # it takes two to see that a counter stands still
+        scrapes = 2 if self.counter in {"progress", "throughput"} else 1  # it takes two to see that a counter stands still
         return scrapes * self.interval + (self.timeout if hangs else self.latency)
 
     def scenario_file(self, environment: str) -> str:
@@ -138,7 +138,7 @@ def case_of(seed: int, *, real: bool = False, close_calls: bool = True) -> Case:
         return round(rng.uniform(least, most) * unit, 3)
 
     steps, injections = _steps(rng, span, may_pause=hangs)
-    counts: Counter = "errors" if real else Random(f"counts/{seed}").choice(["errors", "errors", "noise", "progress"])
+    counts: Counter = "errors" if real else Random(f"counts/{seed}").choice(["errors", *BANDS])
     counter = counts if source != "probe" and rng.random() < 0.25 else ""
     outages = [
         outage

@@ -113,10 +113,12 @@ class TrueSystem:
             return overlap(merged(spans), [(started, instant)]) - overlap(merged(spans), paused)
 
         errors = round(1e6 * running(member.failing, unless=member.frozen_during))
+        working = running([(0, instant)], unless=[*member.away, *member.failing])
         counts = {
             "errors": errors,
             "noise": errors + round(10 / self.case.interval * running([(0, instant)], unless=member.away)),
-            "progress": round(1e6 * running([(0, instant)], unless=[*member.away, *member.failing])),
+            "progress": round(1e6 * working),
+            "throughput": round(10 / self.case.interval * working),
         }
         return {"member_events_total": counts[self.case.counter]}
 

@@ -9,7 +9,8 @@ news is not an increase of 0.
 
 from __future__ import annotations
 
-from typing import Final
+import math
+from typing import Final, NamedTuple
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -24,18 +25,32 @@ from meshkit_chaos.promql.emptiness import why_empty
 from meshkit_chaos.promql.selection import latest
 from meshkit_chaos.promql.series import Labels, label
 
+_JITTER: Final = 0.05
+"""Two samples count as one interval apart if they are within this share of it."""
+_NEARLY_WHOLE: Final = 0.8
+"""A counter that stands still for this share of an interval counts as standing still."""
 _LONG_STEP: Final = 1.5
-"""Two samples that are more intervals apart than this do not show the increase of one interval."""
+"""Between samples that are more intervals apart, the counter may have stood still for a whole interval."""
+_MOST_STEPS: Final = 12
+"""A probe runs up to ten times in one interval."""
 _Spans = tuple[tuple[int, int], ...]
+
+
+class PerInterval(NamedTuple):
+    """Bounds of the increase within one sampling interval, where samples came late or were missed.
+
+    Some interval had at least ``mean``.
+    """
+
+    least: float
+    mean: float
+    most: float
 
 
 class CounterSpan(Struct, frozen=True, kw_only=True):
     """The time between two rounds. ``increase`` is None where it is not known, and ``reason`` says why.
 
     ``doubt``: why more than ``increase`` may have happened. ``rose``: the spans in which the increase can have happened.
-
-    Where samples were missed, ``increase`` covers several intervals. Each of them then had at least ``least``, and ``mean`` on
-    average.
     """
 
     tick: int
@@ -45,24 +60,35 @@ class CounterSpan(Struct, frozen=True, kw_only=True):
     reason: str = ""
     doubt: str = ""
     rose: _Spans = ()
-    least: float = 0
-    mean: float = 0
+    per_interval: PerInterval = PerInterval(0, 0, 0)
+
+
+class _Rise(NamedTuple):
+    """An increase, and the bounds of the time that it covers, in intervals."""
+
+    amount: float
+    shortest: float = 1
+    longest: float = 1
 
 
 class _Step(Struct, frozen=True):
-    """What one series did between its last two samples."""
+    """What one series did between its last two samples. ``recent``: this rise and those before, to fill one interval."""
 
     rise: float
     doubt: str
     when: _Spans
-    intervals: float
+    recent: tuple[_Rise, ...]
 
 
 class _Seen(Struct, frozen=True):
-    """A series when it was last there. ``sampled``: its sample's own instant; ``since``: the oldest that it can be of."""
+    """A series when it was last there. ``sampled``: its sample's own instant; ``since``: the oldest that it can be of.
+
+    ``read``: between which instants the member was read, which is after the tick if our own scrape was late.
+    """
 
     value: float
     sampled: int
+    read: tuple[int, int]
     since: int
     step: _Step | None
 
@@ -98,8 +124,13 @@ class Counters:
         instants = self._instants(storage, a_round.tick)
         for labels, value in later.values.items():
             last, sampled = self._last.get(labels), instants.get(labels, a_round.tick)
-            step = last.step if last is not None and last.sampled == sampled else self._step(labels, later, facts, sampled)
-            self._last[labels] = _Seen(value, sampled, since, step)
+            own = sampled == a_round.tick <= a_round.start
+            read = (a_round.start, a_round.start + a_round.stalled) if own else (sampled, sampled)
+            if last is not None and last.sampled == sampled:
+                read, step = last.read, last.step
+            else:
+                step = self._step(labels, later, facts, read)
+            self._last[labels] = _Seen(value, sampled, read, since, step)
         earlier, self._earlier, self._since = self._earlier, later, since
         steps = [step for labels in later.values if (step := self._last[labels].step) is not None]
         return None if earlier is None else _span(earlier, later, steps)
@@ -113,7 +144,7 @@ class Counters:
             if (newest := latest(series, tick - offset, self._evaluator.settings)) is not None
         }
 
-    def _step(self, labels: Labels, later: _Look, facts: Facts, sampled: int) -> _Step | None:
+    def _step(self, labels: Labels, later: _Look, facts: Facts, read: tuple[int, int]) -> _Step | None:
         """None where there is nothing to compare a new sample with."""
         earlier, last = self._earlier, self._last.get(labels)
         if earlier is None or (earlier.reason and last is None):
@@ -121,24 +152,43 @@ class Counters:
         rise, doubt = _rise(labels, later.values[labels], last, later, facts.windows, present=labels in earlier.values)
         when: _Spans = ((self._since, later.round.end),)
         if last is not None and (earlier.reason or labels not in earlier.values):
-            when = _counting(label(labels, "member"), min(last.since, self._since), later.round.end, facts.windows)
-        intervals = (sampled - last.sampled) / self._every if last is not None and self._every else 1
-        return _Step(rise, doubt, when, intervals if intervals > _LONG_STEP else 1)
+            unseen, kept = (min(last.since, self._since), later.round.end), 0 < last.value <= later.values[labels]
+            when = _counting(label(labels, "member"), *unseen, facts.windows, kept=kept)
+        if last is None or not self._every:
+            return _Step(rise, doubt, when, (_Rise(rise),))
+        newest = _Rise(rise, max(0, read[0] - last.read[1]) / self._every, (read[1] - last.read[0]) / self._every)
+        before = last.step.recent if last.step is not None and newest.shortest < 1 - _JITTER else ()
+        return _Step(rise, doubt, when, (newest, *before)[:_MOST_STEPS])
 
 
-def _counting(member: str, since: int, until: int, windows: tuple[FaultWindow, ...]) -> _Spans:
+def _per_interval(recent: tuple[_Rise, ...]) -> PerInterval:
+    """A late sample makes one step too long and the next one too short, which lacks the end of the step before."""
+    rise, shortest, longest = recent[0]
+    if not rise and shortest >= _NEARLY_WHOLE:
+        return PerInterval(0, 0, 0)
+    most, lacking = rise, 1 - shortest
+    for earlier in recent[1:]:
+        if lacking > _JITTER:
+            most += earlier.amount * (1 if earlier.longest > _LONG_STEP or earlier.shortest <= lacking else lacking)
+        lacking -= earlier.shortest
+    mean = rise / longest if longest > 1 + _JITTER else rise
+    return PerInterval(0 if longest > _LONG_STEP else min(rise, math.ceil(mean)), mean, most)
+
+
+def _counting(member: str, since: int, until: int, windows: tuple[FaultWindow, ...], *, kept: bool) -> _Spans:
     """When a member that was not seen between two instants can have counted what it reports now.
 
-    A new process counts from its start. A paused one also reports what it counted between its last scrape and the pause.
+    A new process counts from its start. A paused one also reports what it counted between its last scrape and the pause,
+    and so does one that may have ``kept`` its counter over a restart.
     """
     for window in windows:
         if member not in window.members or not window.silences or not since <= window.intended <= until:
             continue
         if window.restarts:
-            return ((window.intended, until),)
+            return ((since if kept else window.intended, until),)
         back = window.revert_intended
         if window.fault in CATALOGUE and CATALOGUE[window.fault].silences and back is not None and back <= until:
-            replaced = member in restarted_during((window,), since, until)
+            replaced = not kept and member in restarted_during((window,), since, until)
             return ((back, until),) if replaced else ((since, window.acted or back), (back, until))
     return ((since, until),)
 
@@ -172,6 +222,7 @@ def _span(earlier: _Look, later: _Look, steps: list[_Step]) -> CounterSpan:
     doubts += [lack or _vanished(labels, later.held) for labels in earlier.values.keys() - later.values.keys()] or [lack]
     doubt = "; ".join(sorted(set(filter(None, doubts))))
     rises = [step for step in steps if step.rise]
+    bounds = [_per_interval(step.recent) for step in steps]
     return CounterSpan(
         tick=later.round.tick,
         start=start,
@@ -179,8 +230,7 @@ def _span(earlier: _Look, later: _Look, steps: list[_Step]) -> CounterSpan:
         increase=increase,
         doubt=doubt,
         rose=tuple(sorted({span for step in rises for span in step.when})),
-        least=sum(step.rise for step in rises if step.intervals == 1),
-        mean=sum(step.rise / step.intervals for step in rises),
+        per_interval=PerInterval(*(sum(one[bound] for one in bounds) for bound in range(3))),
     )
 
 
@@ -195,6 +245,8 @@ def _rise(
     member = label(labels, "member")
     if now >= before and (present or member not in restarted_during(windows, seen, end)):
         return now - before, ""
+    if 0 < before <= now:
+        return now - before, f"{member} was restarted, and its counter went from {before:g} to {now:g}, or from 0 to {now:g}"
     if member in held_during(windows, seen, end):
         return now, ""  # the fault took the process: a new one counts from zero
     return now, f"the counter of {member or 'the mesh'} was reset from {before:g} to {now:g}"

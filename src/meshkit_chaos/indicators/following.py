@@ -203,20 +203,26 @@ def _classified(span: CounterSpan, band: Band) -> IndicatorPoint:
     """A span is bad by what it surely holds; good only if nothing more can have happened in it."""
     state = band.assess(span.increase)
     reason = span.reason if state == "unknown" else ""
-    if state == "good" and span.doubt:
+    if state != "unknown" and span.doubt and not _too_many(span.increase or 0, band):
         state, reason = "unknown", span.doubt
     elif state != "unknown" and not _holds_for_one_interval(span, band):
-        state, reason = "unknown", "samples are missing, so the increase within one interval is unknown"
+        state, reason = "unknown", "samples were late or missing, so the increase within one interval is unknown"
     rose = span.rose if state == "bad" and band.assess(0) == "good" else ()
     start, end = (min(rose)[0], max(until for _, until in rose)) if rose else (span.start, span.end)
     return IndicatorPoint(tick=span.tick, start=start, end=end, value=span.increase, state=state, reason=reason, rose=rose)
 
 
 def _holds_for_one_interval(span: CounterSpan, band: Band) -> bool:
-    """The band is about the increase within one interval, and a span may cover several."""
+    """The band is about the increase within one interval, and a span may be longer or shorter."""
+    least, mean, most = span.per_interval
     if band.assess(span.increase) == "good":
-        return band.assess(span.least) == "good"
-    return band.assess(span.mean) == "bad" and not span.mean < band.value < (span.increase or 0)
+        return band.assess(least) == band.assess(most) == "good"
+    return band.assess(mean) == band.assess(most) == "bad" and not mean < band.value < most
+
+
+def _too_many(increase: float, band: Band) -> bool:
+    """Whether an increase is bad, and a larger one would be too."""
+    return band.assess(increase) == "bad" and (band.assess(0) == "good" or increase > band.value)
 
 
 def _last_by(rounds: Sequence[Round], end: int) -> Round | None:

@@ -24,7 +24,7 @@ class Round(Struct, frozen=True, kw_only=True):
     ``failed`` maps members whose scrape gave nothing usable to the cause. A probe that *failed* is not there: it is a sample of
     value 0, and ``received`` says what it got. Only a probe whose result is unknown, because of trouble in the instrument, is.
 
-    ``stalled``: for how long the runner was stalled during the round, in ns.
+    ``stalled``: for how long the runner was stalled during the round, in ns. For a scrape, slow lookups and relays count too.
     """
 
     source: str

@@ -349,7 +349,7 @@ def _told(
         }.get(verdict, f"it is not known whether {name} stayed good: {bad}{unknown} {allowed}")
     reasons = unknown_reasons(tuple(points), (spans[0].start, spans[-1].end))
     hints = [told] if verdict == "fail" and (told := bad_values(points, indicator)) else []
-    hints += [f"unknown because {reasons}"] if reasons and verdict != "pass" else []
+    hints += [f"unknown because {reasons}"] if reasons and verdict == "inconclusive" else []
     if verdict == "inconclusive" and (seen := observed(record, indicator)) and seen[-1].state == "bad":
         hints.append(f"{name} was still bad when the run ended, so the length of that outage is unknown")
     if verdict == "inconclusive" and any(point.rose for point in points):

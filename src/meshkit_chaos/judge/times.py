@@ -263,6 +263,8 @@ def _undecided(answer: MeasuredInterval, question: Question, points: tuple[Indic
     longest = max((point.end - point.tick for point in window), default=0) if question.kind == "state" else 0
     acting = question.origin[1] - question.origin[0]
     needed = deciding_interval(measurement, fixed=longest + acting)
+    if needed is not None and needed >= question.every:
+        return "samples around the recovery were late or missing; run it again"
     if needed is None:
         return (
             f"no sampling interval would have decided it: a round took up to {say(longest)} and the act that is "

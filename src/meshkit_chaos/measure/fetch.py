@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Final
 
 import httpx2
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from meshkit_chaos.network.clients import MemberClient, member_client
 from meshkit_chaos.network.response_parser import BodyTooLarge
@@ -33,11 +33,15 @@ _ANY_NAMES: Final = _HEADERS | {"Accept": _FORMATS.format("allow-utf-8")}
 
 
 class Page(Struct, frozen=True):
-    """``openmetrics``: the target declared that dialect. ``whole``: it said where the page ends, and it came that far."""
+    """``openmetrics``: the target declared that dialect. ``whole``: it said where the page ends, and it came that far.
+
+    ``delay``: for how long the instrument held the request up, in ns.
+    """
 
     body: bytes
     openmetrics: bool = False
     whole: bool = True
+    delay: int = 0
 
 
 class NoPage(Struct, frozen=True):
@@ -64,6 +68,8 @@ async def fetch(
     page = await _fetch(client, url, timeout, largest, _ANY_NAMES if any_names else _HEADERS)
     if isinstance(page, NoPage) and (doubt := timeout.stopwatch.doubt(succeeded=False)):
         return NoPage(doubt, instrument=True)
+    if isinstance(page, Page) and (delay := timeout.stopwatch.delay):
+        return structs.replace(page, delay=round(delay * 1e9))
     return page
 
 

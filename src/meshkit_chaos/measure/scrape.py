@@ -13,6 +13,7 @@ from collections.abc import Callable, Mapping
 from typing import Final
 
 import httpx2
+from msgspec import structs
 
 from meshkit_chaos.clock import Clock
 from meshkit_chaos.indicators.rounds import by_cause
@@ -72,12 +73,7 @@ class Scraper:
         start = max(tick, self._clock.monotonic_ns())
         within = Duration(tick + self._timeout.ns - start)
         targets = dict(self._targets)
-        pages = await asyncio.gather(
-            *(
-                fetch(self._client, url, within=within, largest=self._largest, any_names=self._wanted.any_names)
-                for url in targets.values()
-            )
-        )
+        pages = await asyncio.gather(*(self._fetch(url, within=within, start=start) for url in targets.values()))
         end = max(start, self._clock.monotonic_ns())
         failed: dict[str, str] = {}
         samples: dict[str, list[Sample]] = {}
@@ -101,7 +97,14 @@ class Scraper:
             end=end,
             failed=failed,
             doubt=by_cause(troubles, "no result for {members}: {cause}"),
+            stalled=max((page.delay for page in pages if isinstance(page, Page)), default=0),
         ), samples
+
+    async def _fetch(self, url: str, *, within: Duration, start: int) -> Page | NoPage:
+        """The delay of a page counts from the ``start`` of its round."""
+        waited = max(0, self._clock.monotonic_ns() - start)
+        page = await fetch(self._client, url, within=within, largest=self._largest, any_names=self._wanted.any_names)
+        return structs.replace(page, delay=page.delay + waited) if isinstance(page, Page) else page
 
     def _read(self, page: Page | NoPage, member: str) -> Parsed | str:
         """What is on the page, or why it has nothing to give."""

@@ -81,6 +81,11 @@ class Stopwatch:
         """The longest that the member can have taken."""
         return self.counted + self.stalled + self.relayed
 
+    @property
+    def delay(self) -> float:
+        """The longest that the instrument can have held the request up."""
+        return self.preparing + self.stalled + self.relayed
+
     def doubt(self, *, succeeded: bool) -> str:
         """Why the result says nothing about the member, or an empty string."""
         if self._trouble and not succeeded:
@@ -129,7 +134,7 @@ class Stopwatch:
 
     @property
     def _patience(self) -> float:
-        return max(self._timeout, LONGEST_PAUSE_S) - self.preparing - self.stalled - self.relayed
+        return max(self._timeout, LONGEST_PAUSE_S) - self.delay
 
     def _step_ended(self) -> None:
         self._account()

@@ -1,0 +1,69 @@
+"""A counter's threshold is about one sampling interval, also where scrapes are late or a member restarts."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+
+import pytest
+from staged_run import ERRORS, MS, S, Staged
+
+from meshkit_chaos.indicators import Facts, Follower
+from meshkit_chaos.journal.recorder import Recorder
+from meshkit_chaos.journal.samples import Round
+from meshkit_chaos.judge.indicators import series_of
+from meshkit_chaos.promql import labels_of
+from meshkit_chaos.slo import Band, Indicator
+
+EVERY_MS = 200
+
+
+def states(good: str, count: Callable[[int], float], late_ms: Sequence[int], *, where: str) -> set[str]:
+    """Each scrape is delayed by so much. ``count`` is the counter at a time in ms."""
+    follower = Follower(Indicator(name="i", query="x_total", band=Band.parse(good), kind="event"), {})
+    recorder, facts, found = Recorder(), Facts(), set()
+    facts.scrape_every = EVERY_MS * MS
+    for number, late in enumerate(late_ms):
+        tick, read = number * EVERY_MS * MS, (number * EVERY_MS + late) * MS
+        start = read if where == "start" else tick
+        a_round = Round(source="scrape", tick=tick, start=start, end=read, stalled=read - start)
+        recorder.add(
+            a_round, {"m": [(labels_of("x_total", {"member": "m"}), count((tick if where == "response" else read) // MS))]}
+        )
+        if point := follower.at(recorder, a_round, facts):
+            found.add(point.state)
+    return found
+
+
+@pytest.mark.parametrize("where", ["start", "request", "response"])
+@pytest.mark.parametrize("late", [0, 15, 40, 90, 120, 185])
+@pytest.mark.parametrize(
+    ("good", "per_interval", "truth"),
+    [
+        (">= 32", 40, "good"),
+        (">= 45", 40, "bad"),
+        (">= 1", 4, "good"),
+        ("<= 7", 10, "bad"),
+        ("<= 12", 10, "good"),
+        ("== 0", 3, "bad"),
+        ("between 30 and 50", 40, "good"),
+    ],
+)
+def test_a_late_scrape_never_changes_the_state_of_a_steady_counter(
+    good: str, per_interval: int, truth: str, late: int, where: str
+) -> None:
+    """The step before it is too long and the next one too short. They may be unknown, but only if a scrape was late."""
+    found = states(good, lambda ms: ms * per_interval // EVERY_MS, [0, 0, late, 0, 0], where=where)
+    assert found - {"unknown" if late else ""} == {truth}
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "state"), [(100, 100, "unknown"), (100, 101, "bad"), (100, 1, "bad"), (100, 0, "good"), (0, 1, "bad")]
+)
+def test_a_restarted_member_may_have_kept_its_counter(before: int, after: int, state: str) -> None:
+    """m1 is down from 3 s to 7.3 s."""
+
+    def errors(member: str, at: int) -> float:
+        return 0 if member != "m1" else before if at < 5 * S else after
+
+    record = Staged(objectives=(), indicators=(ERRORS,), series={"errors_total": errors}, verify=()).record()
+    assert {point.state for point in series_of(record, ERRORS)} == {"good", state}
