@@ -77,6 +77,17 @@ def test_an_error_at_the_border_of_a_phase_is_never_put_on_the_wrong_side(member
         assert judge_share(recorded(**{member: [at]}), STAYS, ERRORS).verdict in {right, "inconclusive" if near else right}, at
 
 
+@pytest.mark.parametrize("moved_ms", [17_000, 17_250, 17_550, 17_850])
+@pytest.mark.parametrize(("old", "new"), [("m1", "m3"), ("m3", "m1"), ("m2", "m1")])
+@pytest.mark.parametrize(("good", "state"), [("<= 24", "good"), (">= 16", "good"), ("<= 16", "bad"), (">= 24", "bad")])
+def test_load_that_moves_between_members_is_not_counted_twice_or_missed(
+    good: str, state: str, old: str, new: str, moved_ms: int
+) -> None:
+    """Together they count 20 a second throughout."""
+    record = recorded(**{old: range(0, moved_ms, 50), new: range(moved_ms, 40_000, 50)})
+    assert states(record, good) - {"unknown"} == {state}
+
+
 def test_a_reset_is_unknown_until_the_next_scrape_of_its_member() -> None:
     """What it may have lost is not made good by news of the others (trap 9)."""
     found = judge_share(recorded(reset="m2"), STAYS, ERRORS)

@@ -47,6 +47,17 @@ class PerInterval(NamedTuple):
     most: float
 
 
+class Staggered(NamedTuple):
+    """Where a server scrapes members at different times: the bounds of their sum within one and the same interval.
+
+    ``alone`` is the largest increase of a single series, which needs no sum.
+    """
+
+    least: float
+    most: float
+    alone: float
+
+
 class CounterSpan(Struct, frozen=True, kw_only=True):
     """The time between two rounds. ``increase`` is None where it is not known, and ``reason`` says why.
 
@@ -61,6 +72,7 @@ class CounterSpan(Struct, frozen=True, kw_only=True):
     doubt: str = ""
     rose: _Spans = ()
     per_interval: PerInterval = PerInterval(0, 0, 0)
+    staggered: Staggered | None = None
 
 
 class _Rise(NamedTuple):
@@ -78,6 +90,7 @@ class _Step(Struct, frozen=True):
     doubt: str
     when: _Spans
     recent: tuple[_Rise, ...]
+    rise_before: float = 0
 
 
 class _Seen(Struct, frozen=True):
@@ -133,7 +146,10 @@ class Counters:
             self._last[labels] = _Seen(value, sampled, read, since, step)
         earlier, self._earlier, self._since = self._earlier, later, since
         steps = [step for labels in later.values if (step := self._last[labels].step) is not None]
-        return None if earlier is None else _span(earlier, later, steps)
+        if earlier is None:
+            return None
+        staggered = _staggered([self._last[labels] for labels in later.values], self._every)
+        return replace(_span(earlier, later, steps), staggered=staggered)
 
     def _instants(self, storage: Storage, tick: int) -> dict[Labels, int]:
         """Of the newest sample of each series."""
@@ -158,7 +174,18 @@ class Counters:
             return _Step(rise, doubt, when, (_Rise(rise),))
         newest = _Rise(rise, max(0, read[0] - last.read[1]) / self._every, (read[1] - last.read[0]) / self._every)
         before = last.step.recent if last.step is not None and newest.shortest < 1 - _JITTER else ()
-        return _Step(rise, doubt, when, (newest, *before)[:_MOST_STEPS])
+        return _Step(rise, doubt, when, (newest, *before)[:_MOST_STEPS], last.step.rise if last.step else rise)
+
+
+def _staggered(series: list[_Seen], every: int) -> Staggered | None:
+    """The interval is that of the member scraped longest ago. In it, a later one rose by between its last two increases."""
+    steps = [(one.sampled, one.step) for one in series if one.step is not None]
+    together = min((sampled for sampled, _ in steps), default=0) + _JITTER * every
+    if all(sampled <= together for sampled, _ in steps):
+        return None
+    rises = [(step.rise, step.rise_before if sampled > together else step.rise) for sampled, step in steps]
+    alone = max(_per_interval(step.recent).mean for _, step in steps)
+    return Staggered(sum(map(min, rises)), sum(map(max, rises)), alone)
 
 
 def _per_interval(recent: tuple[_Rise, ...]) -> PerInterval:

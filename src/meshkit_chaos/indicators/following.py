@@ -9,6 +9,7 @@ too, never good. Refuses nothing: a query that cannot be evaluated gives unknown
 
 from __future__ import annotations
 
+import math
 from bisect import bisect_right
 from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple, Protocol
@@ -207,6 +208,8 @@ def _classified(span: CounterSpan, band: Band) -> IndicatorPoint:
         state, reason = "unknown", span.doubt
     elif state != "unknown" and not _holds_for_one_interval(span, band):
         state, reason = "unknown", "samples were late or missing, so the increase within one interval is unknown"
+    elif state != "unknown" and not _holds_for_all_together(span, band):
+        state, reason = "unknown", "the members were scraped at different times, and their rates changed in between"
     rose = span.rose if state == "bad" and band.assess(0) == "good" else ()
     start, end = (min(rose)[0], max(until for _, until in rose)) if rose else (span.start, span.end)
     return IndicatorPoint(tick=span.tick, start=start, end=end, value=span.increase, state=state, reason=reason, rose=rose)
@@ -218,6 +221,15 @@ def _holds_for_one_interval(span: CounterSpan, band: Band) -> bool:
     if band.assess(span.increase) == "good":
         return band.assess(least) == band.assess(most) == "good"
     return band.assess(mean) == band.assess(most) == "bad" and not mean < band.value < most
+
+
+def _holds_for_all_together(span: CounterSpan, band: Band) -> bool:
+    """When load moves from one member to another, scrapes at different times count it twice or not at all."""
+    if span.staggered is None or _too_many(span.staggered.alone or math.ulp(0), band):  # one series decides, as for `== 0`
+        return True
+    least, most, _ = span.staggered
+    state = band.assess(span.increase)
+    return band.assess(least) == band.assess(most) == state and (state == "good" or not least < band.value < most)
 
 
 def _too_many(increase: float, band: Band) -> bool:
