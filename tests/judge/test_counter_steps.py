@@ -25,7 +25,9 @@ def states(good: str, count: Callable[[int], float], late_ms: Sequence[int], *, 
     for number, late in enumerate(late_ms):
         tick, read = number * EVERY_MS * MS, (number * EVERY_MS + late) * MS
         start = read if where == "start" else tick
-        a_round = Round(source="scrape", tick=tick, start=start, end=read, stalled=read - start)
+        a_round = Round(
+            source="scrape", tick=tick, start=start, end=read, **{"took" if where == "member" else "stalled": read - start}
+        )
         recorder.add(
             a_round, {"m": [(labels_of("x_total", {"member": "m"}), count((tick if where == "response" else read) // MS))]}
         )
@@ -34,7 +36,7 @@ def states(good: str, count: Callable[[int], float], late_ms: Sequence[int], *, 
     return found
 
 
-@pytest.mark.parametrize("where", ["start", "request", "response"])
+@pytest.mark.parametrize("where", ["start", "request", "response", "member"])
 @pytest.mark.parametrize("late", [0, 15, 40, 90, 120, 185])
 @pytest.mark.parametrize(
     ("good", "per_interval", "truth"),
@@ -67,3 +69,18 @@ def test_a_restarted_member_may_have_kept_its_counter(before: int, after: int, s
 
     record = Staged(objectives=(), indicators=(ERRORS,), series={"errors_total": errors}, verify=()).record()
     assert {point.state for point in series_of(record, ERRORS)} == {"good", state}
+
+
+@pytest.mark.parametrize(("good", "before", "after"), [("== 0", 5, 5), ("<= 10", 8, 14), ("<= 1", 1, 2)])
+def test_a_restart_between_two_scrapes_hides_no_increase(good: str, before: int, after: int) -> None:
+    """Every scrape of m1 succeeds, so only the journal shows that its counter began at zero again."""
+    indicator = Indicator(name="errors", query="errors_total", band=Band.parse(good), kind="event")
+    series = {"errors_total": lambda member, at: 0 if member != "m1" else before if at < 7_300 * MS else after}
+    staged = AlwaysScraped(objectives=(), indicators=(indicator,), series=series, verify=())
+    points = series_of(staged.record(), indicator)
+    assert [point.state for point in points if point.state != "good"] == ["unknown"]
+
+
+class AlwaysScraped(Staged):
+    def _silent(self, member: str, at: int) -> str:
+        return ""

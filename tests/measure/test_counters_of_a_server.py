@@ -33,16 +33,21 @@ HELD = replace(
 STAYS = objectives_of(HELD)[1]
 
 
-def recorded(*, reset: str = "", **errors_ms: Iterable[int]) -> Record:
-    """Members are scraped 100, 400 and 700 ms after each second. A fault is held from 10 s to 30 s."""
+def recorded(*, reset: str = "", slow_ms: int = 0, **errors_ms: Iterable[int]) -> Record:
+    """Members are scraped 100, 400 and 700 ms after each second. A fault is held from 10 s to 30 s.
+
+    From 17 s to 20 s, members wait for ``slow_ms`` before they read their counters.
+    """
     schedule = Schedule(every=SECOND, lag=0, member_label="instance", members={one: one for one in MEMBERS})
     assembler, recorder = Assembler(schedule, begin=0), Recorder()
     for member, phase in zip(MEMBERS, (100, 400, 700), strict=True):
         times = tuple(range(phase * MS, HELD.ended, SECOND))
-        counts = [1000.0 + sum(at * MS <= time for at in errors_ms.get(member, ())) for time in times]
+        waits = [slow_ms * MS * (17 * SECOND < time < 20 * SECOND) for time in times]
+        reads = [time + wait for time, wait in zip(times, waits, strict=True)]
+        counts = [1000.0 + sum(at * MS <= read for at in errors_ms.get(member, ())) for read in reads]
         if member == reset:
             counts[18:] = [0.0] * len(counts[18:])
-        columns = {"up": [1.0] * len(times), ERRORS.query: counts}
+        columns = {"up": [1.0] * len(times), "scrape_duration_seconds": [wait / SECOND for wait in waits], ERRORS.query: counts}
         assembler.take(RawSeries(labels_of(name, {"instance": member}), times, values) for name, values in columns.items())
     for round_, samples in assembler.due(HELD.ended, ClockMap(offset=0, error=0)):
         recorder.add_timed(round_, samples)
@@ -86,6 +91,13 @@ def test_load_that_moves_between_members_is_not_counted_twice_or_missed(
     """Together they count 20 a second throughout."""
     record = recorded(**{old: range(0, moved_ms, 50), new: range(moved_ms, 40_000, 50)})
     assert states(record, good) - {"unknown"} == {state}
+
+
+@pytest.mark.parametrize("slow_ms", [300, 600, 900])
+@pytest.mark.parametrize(("good", "state"), [("<= 24", "good"), (">= 16", "good"), ("<= 16", "bad"), (">= 24", "bad")])
+def test_a_slow_answer_does_not_change_the_rate(good: str, state: str, slow_ms: int) -> None:
+    """A sample bears the time at which its scrape began, but the member counted on until it answered."""
+    assert states(recorded(slow_ms=slow_ms, m2=range(0, 40_000, 50)), good) - {"unknown"} == {state}
 
 
 def test_a_reset_is_unknown_until_the_next_scrape_of_its_member() -> None:

@@ -12,6 +12,7 @@ from typing import Any, TypeVar
 
 import pytest
 from misbehaving_targets import Behaviour, Endless, answer, closed_address, half, raw, resetting, serving, silent
+from msgspec import structs
 
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.journal.recorder import MemberSamples
@@ -35,7 +36,11 @@ def run(work: Coroutine[Any, Any, T]) -> T:
 
 async def fetched(behave: Behaviour, *, within: Duration = GENEROUS, largest: int = 10**6) -> Page | NoPage:
     async with serving(behave) as url, scrape_client(1) as client:
-        return await fetch(client, url, within=within, largest=largest)
+        return untimed(await fetch(client, url, within=within, largest=largest))
+
+
+def untimed(page: Page | NoPage) -> Page | NoPage:
+    return structs.replace(page, delay=0, took=0) if isinstance(page, Page) else page
 
 
 def cause(behave: Behaviour, *, within: Duration = GENEROUS, largest: int = 10**6) -> str:
@@ -59,7 +64,7 @@ def test_a_page_may_be_compressed_or_elsewhere() -> None:
         async with serving(answer(b"m 1\n")) as there:
             return await fetched(answer(b"", status="308 Permanent Redirect", headers=f"Location: {there}\r\n"))
 
-    assert run(moved()) == Page(b"m 1\n")
+    assert untimed(run(moved())) == Page(b"m 1\n")
 
 
 def test_a_page_that_ends_with_its_connection_may_be_cut_short() -> None:

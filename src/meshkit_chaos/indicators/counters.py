@@ -20,7 +20,7 @@ from meshkit_chaos.indicators.facts import Facts
 from meshkit_chaos.indicators.rounds import Attendance, held_during, restarted_during, silence
 from meshkit_chaos.journal.record import FaultWindow
 from meshkit_chaos.journal.samples import Round
-from meshkit_chaos.promql import EvaluationError, Evaluator, NoData, Sample, Storage, Vector, single
+from meshkit_chaos.promql import EvaluationError, EvaluationSettings, Evaluator, NoData, Sample, Storage, Vector, single
 from meshkit_chaos.promql.emptiness import why_empty
 from meshkit_chaos.promql.selection import latest
 from meshkit_chaos.promql.series import Labels, label
@@ -93,16 +93,28 @@ class _Step(Struct, frozen=True):
     rise_before: float = 0
 
 
+class _Read(NamedTuple):
+    """Between which instants a request reached a member, and how long the member ``took`` to answer it, in ns.
+
+    A member that becomes slower may read its counters later, so a change of ``took`` makes the length of a step uncertain.
+    """
+
+    earliest: int
+    latest: int
+    took: int
+
+
 class _Seen(Struct, frozen=True):
     """A series when it was last there. ``sampled``: its sample's own instant; ``since``: the oldest that it can be of.
 
-    ``read``: between which instants the member was read, which is after the tick if our own scrape was late.
+    ``unbroken_since``: when it last appeared or dropped.
     """
 
     value: float
     sampled: int
-    read: tuple[int, int]
+    read: _Read
     since: int
+    unbroken_since: int
     step: _Step | None
 
 
@@ -137,13 +149,14 @@ class Counters:
         instants = self._instants(storage, a_round.tick)
         for labels, value in later.values.items():
             last, sampled = self._last.get(labels), instants.get(labels, a_round.tick)
-            own = sampled == a_round.tick <= a_round.start
-            read = (a_round.start, a_round.start + a_round.stalled) if own else (sampled, sampled)
             if last is not None and last.sampled == sampled:
-                read, step = last.read, last.step
-            else:
-                step = self._step(labels, later, facts, read)
-            self._last[labels] = _Seen(value, sampled, read, since, step)
+                self._last[labels] = replace(last, value=value, since=since)
+                continue
+            read = _read_at(storage, a_round, label(labels, "member"), sampled)
+            followed = self._followed(labels, later, facts)
+            step = self._step(labels, later, facts, read, followed=followed)
+            unbroken_since = last.unbroken_since if last is not None and followed and value >= last.value else a_round.end
+            self._last[labels] = _Seen(value, sampled, read, since, unbroken_since, step)
         earlier, self._earlier, self._since = self._earlier, later, since
         steps = [step for labels in later.values if (step := self._last[labels].step) is not None]
         if earlier is None:
@@ -160,21 +173,42 @@ class Counters:
             if (newest := latest(series, tick - offset, self._evaluator.settings)) is not None
         }
 
-    def _step(self, labels: Labels, later: _Look, facts: Facts, read: tuple[int, int]) -> _Step | None:
+    def _followed(self, labels: Labels, later: _Look, facts: Facts) -> bool:
+        """Whether a series was there in the round before, and no restart that left no trace in it has ended since."""
+        if self._earlier is None or labels not in self._earlier.values:
+            return False
+        last, end = self._last[labels], later.round.end
+        ended = (one for one in facts.windows if one.reverted is not None and last.read.earliest < one.reverted <= end)
+        unnoticed = tuple(one for one in ended if last.unbroken_since < one.intended)
+        return not last.value or label(labels, "member") not in restarted_during(unnoticed, last.since, end)
+
+    def _step(self, labels: Labels, later: _Look, facts: Facts, read: _Read, *, followed: bool) -> _Step | None:
         """None where there is nothing to compare a new sample with."""
         earlier, last = self._earlier, self._last.get(labels)
         if earlier is None or (earlier.reason and last is None):
             return None
-        rise, doubt = _rise(labels, later.values[labels], last, later, facts.windows, present=labels in earlier.values)
+        rise, doubt = _rise(labels, later.values[labels], last, later, facts.windows, present=followed)
         when: _Spans = ((self._since, later.round.end),)
-        if last is not None and (earlier.reason or labels not in earlier.values):
+        if last is not None and (earlier.reason or not followed):
             unseen, kept = (min(last.since, self._since), later.round.end), 0 < last.value <= later.values[labels]
             when = _counting(label(labels, "member"), *unseen, facts.windows, kept=kept)
         if last is None or not self._every:
             return _Step(rise, doubt, when, (_Rise(rise),))
-        newest = _Rise(rise, max(0, read[0] - last.read[1]) / self._every, (read[1] - last.read[0]) / self._every)
+        slower = read.took - last.read.took
+        shortest, longest = read.earliest - last.read.latest + min(0, slower), read.latest - last.read.earliest + max(0, slower)
+        newest = _Rise(rise, max(0, shortest) / self._every, longest / self._every)
         before = last.step.recent if last.step is not None and newest.shortest < 1 - _JITTER else ()
         return _Step(rise, doubt, when, (newest, *before)[:_MOST_STEPS], last.step.rise if last.step else rise)
+
+
+def _read_at(storage: Storage, a_round: Round, member: str, sampled: int) -> _Read:
+    """Our own samples bear the time of the tick, and a server's the time at which its scrape began."""
+    if sampled == a_round.tick <= a_round.start:
+        return _Read(a_round.start, a_round.start + a_round.stalled, a_round.took)
+    durations = (one for one in storage.named("scrape_duration_seconds") if label(one.labels, "member") == member)
+    found = (latest(one, sampled, EvaluationSettings()) for one in durations)
+    seconds = max((one[1] for one in found if one is not None and math.isfinite(one[1])), default=0)
+    return _Read(sampled, sampled, round(seconds * 10**9))
 
 
 def _staggered(series: list[_Seen], every: int) -> Staggered | None:

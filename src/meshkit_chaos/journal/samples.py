@@ -25,6 +25,7 @@ class Round(Struct, frozen=True, kw_only=True):
     value 0, and ``received`` says what it got. Only a probe whose result is unknown, because of trouble in the instrument, is.
 
     ``stalled``: for how long the runner was stalled during the round, in ns. For a scrape, slow lookups and relays count too.
+    ``took``: how long the slowest member that answered our own scrape needed for that, in ns.
     """
 
     source: str
@@ -35,6 +36,7 @@ class Round(Struct, frozen=True, kw_only=True):
     doubt: str = ""
     received: dict[str, str] = {}
     stalled: int = 0
+    took: int = 0
 
 
 @dataclass(frozen=True, slots=True)

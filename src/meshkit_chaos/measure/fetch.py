@@ -35,13 +35,14 @@ _ANY_NAMES: Final = _HEADERS | {"Accept": _FORMATS.format("allow-utf-8")}
 class Page(Struct, frozen=True):
     """``openmetrics``: the target declared that dialect. ``whole``: it said where the page ends, and it came that far.
 
-    ``delay``: for how long the instrument held the request up, in ns.
+    ``delay``: for how long the instrument held the request up, and ``took``: the member's own time, both in ns.
     """
 
     body: bytes
     openmetrics: bool = False
     whole: bool = True
     delay: int = 0
+    took: int = 0
 
 
 class NoPage(Struct, frozen=True):
@@ -68,8 +69,8 @@ async def fetch(
     page = await _fetch(client, url, timeout, largest, _ANY_NAMES if any_names else _HEADERS)
     if isinstance(page, NoPage) and (doubt := timeout.stopwatch.doubt(succeeded=False)):
         return NoPage(doubt, instrument=True)
-    if isinstance(page, Page) and (delay := timeout.stopwatch.delay):
-        return structs.replace(page, delay=round(delay * 1e9))
+    if isinstance(page, Page):
+        return structs.replace(page, delay=round(timeout.stopwatch.delay * 1e9), took=round(timeout.stopwatch.counted * 1e9))
     return page
 
 

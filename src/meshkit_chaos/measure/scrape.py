@@ -98,6 +98,7 @@ class Scraper:
             failed=failed,
             doubt=by_cause(troubles, "no result for {members}: {cause}"),
             stalled=max((page.delay for page in pages if isinstance(page, Page)), default=0),
+            took=max((page.took for page in pages if isinstance(page, Page)), default=0),
         ), samples
 
     async def _fetch(self, url: str, *, within: Duration, start: int) -> Page | NoPage:
