@@ -13,6 +13,7 @@ from meshkit_chaos.indicators import IndicatorPoint
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.record import Record, fault_windows, phase_spans
 from meshkit_chaos.judge.excusing import unless_held_up
+from meshkit_chaos.judge.handovers import unless_handed_over
 from meshkit_chaos.judge.indicators import every_of, near_names
 from meshkit_chaos.judge.observation import observation_end, observed, watched_until
 from meshkit_chaos.judge.phrases import say
@@ -31,9 +32,13 @@ def judge_objective(record: Record, objective: Objective, scenario: Scenario) ->
     if indicator is None:
         sentence = f"objective {objective.id} names the indicator {objective.indicator!r}, which the scenario does not have"
         return finding(objective, "inconclusive", sentence)
-    if objective.form == "stay":
-        return judge_share(record, objective, indicator)
-    return judge_time(record, objective, indicator, scenario.objectives)
+
+    def judged(seen: Record) -> Finding:
+        if objective.form == "stay":
+            return judge_share(seen, objective, indicator)
+        return judge_time(seen, objective, indicator, scenario.objectives)
+
+    return unless_handed_over(record, indicator, judged(record), judged)
 
 
 def judge_rollback(record: Record, scenario: Scenario) -> Iterator[Finding]:

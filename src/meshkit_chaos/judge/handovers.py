@@ -1,0 +1,69 @@
+"""Handovers that look like outages, because a Prometheus scrapes the members at different times.
+
+When a role moves from one member to another, ``sum(is_leader)`` adds the old value of one to the new value of the other until
+both were scraped again. It then shows no leader or two, which may never have been so. An objective does not fail on that alone.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from dataclasses import replace
+from itertools import groupby
+from typing import Final
+
+from msgspec import structs
+
+from meshkit_chaos.indicators import SCRAPE, Facts
+from meshkit_chaos.journal.record import Clouded, Record
+from meshkit_chaos.judge.indicators import series_of
+from meshkit_chaos.judge.verdict import Finding
+from meshkit_chaos.promql import Evaluator, label, parse
+from meshkit_chaos.promql.label_view import PrometheusView
+from meshkit_chaos.promql.selection import latest
+from meshkit_chaos.promql.syntax import Aggregation, walk
+from meshkit_chaos.slo import Indicator
+
+_ADDING: Final = frozenset({"sum", "count", "avg"})
+_REASON: Final = "members changed between their scrapes, so this may have been a clean handover"
+_HINT: Final = "let Prometheus scrape more often, or use the built-in scraping, which reads all members at once"
+
+
+def unless_handed_over(record: Record, indicator: Indicator, judged: Finding, again: Callable[[Record], Finding]) -> Finding:
+    """The finding as it is, or inconclusive if it is a failure that rests on what may have been a handover."""
+    handovers = tuple(_handovers(record, indicator)) if judged.verdict == "fail" else ()
+    if not handovers:
+        return judged
+    other = again(replace(record, clouded=(*record.clouded, *handovers)))
+    if other.verdict == "fail":
+        return judged
+    return structs.replace(other, verdict="inconclusive", sentence=f"{judged.sentence}; but {_REASON}", hint=_HINT)
+
+
+def _handovers(record: Record, indicator: Indicator) -> Iterator[Clouded]:
+    """Bad stretches between good rounds that are shorter than a scrape interval, and in which several members changed."""
+    facts = Facts(record.entries)
+    every = facts.server_every(SCRAPE)
+    if every is None or indicator.kind != "state" or indicator.source != SCRAPE:
+        return
+    query = parse(indicator.query)
+    if not any(isinstance(node, Aggregation) and node.op in _ADDING for node in walk(query.root)):
+        return
+    evaluator = Evaluator(query, facts.settings(SCRAPE), PrometheusView(query, facts.scrape_config))
+    runs = [list(run) for _, run in groupby(series_of(record, indicator), key=lambda point: point.state)]
+    for before, bad, after in zip(runs, runs[1:], runs[2:], strict=False):
+        brief = bad[0].state == "bad" and bad[-1].tick - bad[0].tick < every
+        if brief and before[0].state == after[0].state == "good":
+            members = _changed(record, evaluator, before[-1].tick, after[0].tick)
+            if len(members) > 1:
+                yield Clouded(start=bad[0].tick, end=bad[-1].tick, reason=_REASON)
+
+
+def _changed(record: Record, evaluator: Evaluator, earlier: int, later: int) -> set[str]:
+    """The members with a series that the query reads and that has another value at the later instant."""
+    members = set()
+    for selection in evaluator.selections.values():
+        for _, series in selection.of(record.samples):
+            samples = (latest(series, instant, evaluator.settings) for instant in (earlier, later))
+            if len({sample[1] if sample else None for sample in samples}) > 1:
+                members.add(label(series.labels, "member"))
+    return members

@@ -1,0 +1,77 @@
+"""A server scrapes members one after the other, so a clean handover can look like no leader or two."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from types import SimpleNamespace
+
+import pytest
+from msgspec import structs
+from past_record import objectives_of, record_of
+from scraped_past import MEMBERS, MS, SECOND, past
+
+from meshkit_chaos.journal import events as ev
+from meshkit_chaos.journal.recorder import Recorder
+from meshkit_chaos.judge.objectives import judge_objective
+from meshkit_chaos.measure.assembling import Assembler, ClockMap, Schedule
+from meshkit_chaos.measure.source import RawSeries
+from meshkit_chaos.promql import labels_of
+from meshkit_chaos.slo import Band, Duration, Indicator
+
+HELD = replace(
+    past(0),
+    shape="leader",
+    every=SECOND,
+    act=(10 * SECOND,) * 2,
+    reverting=30 * SECOND,
+    restored=31 * SECOND,
+    ended=40 * SECOND,
+)
+SERVER = ev.SourceDescribed(
+    source="scrape", server="http://prom:9090", flavour="prometheus", version="2.42.0", range_boundaries="closed",
+    offset=0, error=0, every=SECOND, lag=0,
+)  # fmt: skip
+QUERIES = ["sum(mesh_is_leader)", "count(mesh_is_leader == 1) or vector(0)"]
+Leading = list[tuple[str, int, int]]
+
+
+def verdicts(query: str, leading: Leading) -> set[str]:
+    """Members lead from and until so many ms. They are scraped 100, 400 and 700 ms after each second."""
+    schedule = Schedule(every=SECOND, lag=0, member_label="instance", members={one: one for one in MEMBERS})
+    assembler, recorder = Assembler(schedule, begin=0), Recorder()
+    for member, phase in zip(MEMBERS, (100, 400, 700), strict=True):
+        times = tuple(range(phase * MS, HELD.ended, SECOND))
+        leads = [float(any(who == member and start <= time / MS < end for who, start, end in leading)) for time in times]
+        columns = {"up": [1.0] * len(times), "mesh_is_leader": leads}
+        assembler.take(RawSeries(labels_of(name, {"instance": member}), times, values) for name, values in columns.items())
+    for round_, samples in assembler.due(HELD.ended, ClockMap(offset=0, error=0)):
+        recorder.add_timed(round_, samples)
+    record = record_of(HELD, SimpleNamespace(notes=(SERVER,), recorder=recorder))
+    converge, stay = objectives_of(HELD)
+    objectives = (structs.replace(converge, within=Duration(2 * SECOND)), stay)
+    scenario = SimpleNamespace(indicators=(Indicator(name="i", query=query, band=Band.parse("== 1")),), objectives=objectives)
+    findings = [judge_objective(record, objective, scenario) for objective in objectives]
+    return {"handover" if one.verdict == "inconclusive" and "handover" in one.sentence else one.verdict for one in findings}
+
+
+@pytest.mark.parametrize("query", QUERIES)
+@pytest.mark.parametrize("at", [17_000, 17_250, 17_550, 17_850])
+@pytest.mark.parametrize(("old", "new"), [("m2", "m3"), ("m3", "m2")])
+def test_a_clean_handover_is_no_failure(old: str, new: str, at: int, query: str) -> None:
+    """There is exactly one leader at every instant."""
+    assert verdicts(query, [(old, 0, at), (new, at, 40_000)]) == {"handover"}
+
+
+@pytest.mark.parametrize("query", QUERIES)
+@pytest.mark.parametrize(
+    "leading",
+    [
+        pytest.param([("m2", 0, 17_000), ("m3", 19_000, 40_000)], id="no leader for two intervals"),
+        pytest.param([("m2", 0, 19_000), ("m3", 17_000, 40_000)], id="two leaders for two intervals"),
+        pytest.param([("m2", 0, 40_000), ("m3", 17_600, 17_800)], id="a second leader in one scrape"),
+        pytest.param([("m2", 0, 17_300), ("m2", 17_500, 40_000)], id="no leader in one scrape"),
+    ],
+)
+def test_what_no_handover_explains_still_fails(leading: Leading, query: str) -> None:
+    """The outage is too long for that, or only one member changed."""
+    assert verdicts(query, leading) == {"fail"}
