@@ -10,52 +10,32 @@ news is not an increase of 0.
 from __future__ import annotations
 
 import math
-from typing import Final, NamedTuple
 
 from msgspec import Struct
 from msgspec.structs import replace
 
 from meshkit_chaos.faults import CATALOGUE
+from meshkit_chaos.indicators.counter_rates import PerInterval, Read, Rise, Staggered, per_interval, recent_rises, staggered
 from meshkit_chaos.indicators.facts import Facts
 from meshkit_chaos.indicators.rounds import Attendance, held_during, restarted_during, silence
 from meshkit_chaos.journal.record import FaultWindow
 from meshkit_chaos.journal.samples import Round
-from meshkit_chaos.promql import EvaluationError, EvaluationSettings, Evaluator, NoData, Sample, Storage, Vector, single
+from meshkit_chaos.promql import (
+    EvaluationError,
+    EvaluationSettings,
+    Evaluator,
+    NoData,
+    Sample,
+    SeriesLike,
+    Storage,
+    Vector,
+    single,
+)
 from meshkit_chaos.promql.emptiness import why_empty
 from meshkit_chaos.promql.selection import latest
 from meshkit_chaos.promql.series import Labels, label
 
-_JITTER: Final = 0.05
-"""Two samples count as one interval apart if they are within this share of it."""
-_NEARLY_WHOLE: Final = 0.8
-"""A counter that stands still for this share of an interval counts as standing still."""
-_LONG_STEP: Final = 1.5
-"""Between samples that are more intervals apart, the counter may have stood still for a whole interval."""
-_MOST_STEPS: Final = 12
-"""A probe runs up to ten times in one interval."""
 _Spans = tuple[tuple[int, int], ...]
-
-
-class PerInterval(NamedTuple):
-    """Bounds of the increase within one sampling interval, where samples came late or were missed.
-
-    Some interval had at least ``mean``.
-    """
-
-    least: float
-    mean: float
-    most: float
-
-
-class Staggered(NamedTuple):
-    """Where a server scrapes members at different times: the bounds of their sum within one and the same interval.
-
-    ``alone`` is the largest increase of a single series, which needs no sum.
-    """
-
-    least: float
-    most: float
-    alone: float
 
 
 class CounterSpan(Struct, frozen=True, kw_only=True):
@@ -75,33 +55,14 @@ class CounterSpan(Struct, frozen=True, kw_only=True):
     staggered: Staggered | None = None
 
 
-class _Rise(NamedTuple):
-    """An increase, and the bounds of the time that it covers, in intervals."""
-
-    amount: float
-    shortest: float = 1
-    longest: float = 1
-
-
 class _Step(Struct, frozen=True):
     """What one series did between its last two samples. ``recent``: this rise and those before, to fill one interval."""
 
     rise: float
     doubt: str
     when: _Spans
-    recent: tuple[_Rise, ...]
+    recent: tuple[Rise, ...]
     rise_before: float = 0
-
-
-class _Read(NamedTuple):
-    """Between which instants a request reached a member, and how long the member ``took`` to answer it, in ns.
-
-    A member that becomes slower may read its counters later, so a change of ``took`` makes the length of a step uncertain.
-    """
-
-    earliest: int
-    latest: int
-    took: int
 
 
 class _Seen(Struct, frozen=True):
@@ -112,7 +73,7 @@ class _Seen(Struct, frozen=True):
 
     value: float
     sampled: int
-    read: _Read
+    read: Read
     since: int
     unbroken_since: int
     step: _Step | None
@@ -147,12 +108,13 @@ class Counters:
         if self._attendance is not None:
             later = replace(later, lack=self._attendance.lack(storage, a_round, facts))
         instants = self._instants(storage, a_round.tick)
+        durations = {label(one.labels, "member"): one for one in storage.named("scrape_duration_seconds")}
         for labels, value in later.values.items():
             last, sampled = self._last.get(labels), instants.get(labels, a_round.tick)
             if last is not None and last.sampled == sampled:
                 self._last[labels] = replace(last, value=value, since=since)
                 continue
-            read = _read_at(storage, a_round, label(labels, "member"), sampled)
+            read = _read_at(a_round, sampled, durations.get(label(labels, "member")))
             followed = self._followed(labels, later, facts)
             step = self._step(labels, later, facts, read, followed=followed)
             unbroken_since = last.unbroken_since if last is not None and followed and value >= last.value else a_round.end
@@ -161,8 +123,9 @@ class Counters:
         steps = [step for labels in later.values if (step := self._last[labels].step) is not None]
         if earlier is None:
             return None
-        staggered = _staggered([self._last[labels] for labels in later.values], self._every)
-        return replace(_span(earlier, later, steps), staggered=staggered)
+        seen = (self._last[labels] for labels in later.values)
+        rises = [(one.sampled, one.step.recent, one.step.rise_before) for one in seen if one.step is not None]
+        return replace(_span(earlier, later, steps), staggered=staggered(rises, every=self._every))
 
     def _instants(self, storage: Storage, tick: int) -> dict[Labels, int]:
         """Of the newest sample of each series."""
@@ -182,7 +145,7 @@ class Counters:
         unnoticed = tuple(one for one in ended if last.unbroken_since < one.intended)
         return not last.value or label(labels, "member") not in restarted_during(unnoticed, last.since, end)
 
-    def _step(self, labels: Labels, later: _Look, facts: Facts, read: _Read, *, followed: bool) -> _Step | None:
+    def _step(self, labels: Labels, later: _Look, facts: Facts, read: Read, *, followed: bool) -> _Step | None:
         """None where there is nothing to compare a new sample with."""
         earlier, last = self._earlier, self._last.get(labels)
         if earlier is None or (earlier.reason and last is None):
@@ -193,47 +156,18 @@ class Counters:
             unseen, kept = (min(last.since, self._since), later.round.end), 0 < last.value <= later.values[labels]
             when = _counting(label(labels, "member"), *unseen, facts.windows, kept=kept)
         if last is None or not self._every:
-            return _Step(rise, doubt, when, (_Rise(rise),))
-        slower = read.took - last.read.took
-        shortest, longest = read.earliest - last.read.latest + min(0, slower), read.latest - last.read.earliest + max(0, slower)
-        newest = _Rise(rise, max(0, shortest) / self._every, longest / self._every)
-        before = last.step.recent if last.step is not None and newest.shortest < 1 - _JITTER else ()
-        return _Step(rise, doubt, when, (newest, *before)[:_MOST_STEPS], last.step.rise if last.step else rise)
+            return _Step(rise, doubt, when, (Rise(rise),))
+        recent = recent_rises(rise, last.read, read, last.step.recent if last.step else (), every=self._every)
+        return _Step(rise, doubt, when, recent, last.step.rise if last.step else rise)
 
 
-def _read_at(storage: Storage, a_round: Round, member: str, sampled: int) -> _Read:
+def _read_at(a_round: Round, sampled: int, durations: SeriesLike | None) -> Read:
     """Our own samples bear the time of the tick, and a server's the time at which its scrape began."""
     if sampled == a_round.tick <= a_round.start:
-        return _Read(a_round.start, a_round.start + a_round.stalled, a_round.took)
-    durations = (one for one in storage.named("scrape_duration_seconds") if label(one.labels, "member") == member)
-    found = (latest(one, sampled, EvaluationSettings()) for one in durations)
-    seconds = max((one[1] for one in found if one is not None and math.isfinite(one[1])), default=0)
-    return _Read(sampled, sampled, round(seconds * 10**9))
-
-
-def _staggered(series: list[_Seen], every: int) -> Staggered | None:
-    """The interval is that of the member scraped longest ago. In it, a later one rose by between its last two increases."""
-    steps = [(one.sampled, one.step) for one in series if one.step is not None]
-    together = min((sampled for sampled, _ in steps), default=0) + _JITTER * every
-    if all(sampled <= together for sampled, _ in steps):
-        return None
-    rises = [(step.rise, step.rise_before if sampled > together else step.rise) for sampled, step in steps]
-    alone = max(_per_interval(step.recent).mean for _, step in steps)
-    return Staggered(sum(map(min, rises)), sum(map(max, rises)), alone)
-
-
-def _per_interval(recent: tuple[_Rise, ...]) -> PerInterval:
-    """A late sample makes one step too long and the next one too short, which lacks the end of the step before."""
-    rise, shortest, longest = recent[0]
-    if not rise and shortest >= _NEARLY_WHOLE:
-        return PerInterval(0, 0, 0)
-    most, lacking = rise, 1 - shortest
-    for earlier in recent[1:]:
-        if lacking > _JITTER:
-            most += earlier.amount * (1 if earlier.longest > _LONG_STEP or earlier.shortest <= lacking else lacking)
-        lacking -= earlier.shortest
-    mean = rise / longest if longest > 1 + _JITTER else rise
-    return PerInterval(0 if longest > _LONG_STEP else min(rise, math.ceil(mean)), mean, most)
+        return Read(a_round.start, a_round.start + a_round.stalled, a_round.took)
+    found = latest(durations, sampled, EvaluationSettings()) if durations is not None else None
+    seconds = found[1] if found is not None and math.isfinite(found[1]) else 0
+    return Read(sampled, sampled, round(seconds * 10**9))
 
 
 def _counting(member: str, since: int, until: int, windows: tuple[FaultWindow, ...], *, kept: bool) -> _Spans:
@@ -283,7 +217,7 @@ def _span(earlier: _Look, later: _Look, steps: list[_Step]) -> CounterSpan:
     doubts += [lack or _vanished(labels, later.held) for labels in earlier.values.keys() - later.values.keys()] or [lack]
     doubt = "; ".join(sorted(set(filter(None, doubts))))
     rises = [step for step in steps if step.rise]
-    bounds = [_per_interval(step.recent) for step in steps]
+    bounds = [per_interval(step.recent) for step in steps]
     return CounterSpan(
         tick=later.round.tick,
         start=start,
