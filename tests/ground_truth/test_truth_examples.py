@@ -72,10 +72,18 @@ EXAMPLES = {
         "inconclusive",
     ),
     "a slow start": (case([fault("restart")], within("recover", 5), need="all", boot_time=12), "fail"),
+    "bad once a slow start is over": (
+        case([fault("restart")], within("recover", 1.5, disturbance="optional"), outage(0, 3.7, 2, "undo"), boot_time=3.5),
+        "fail",
+    ),
+    "bad once a slow start is over, for converge": (
+        case([fault("restart")], within("converge", 1.5, disturbance="optional"), outage(0, 3.7, 1, "undo"), boot_time=3.5),
+        "fail",
+    ),
     "a slow stop": (case(ROLLING, within("recover", 2), need="all", stop_time=9), "pass"),
     "errors while a member starts": (
         case([fault("restart")], within("recover", 2), outage(0, 0, 1), counter="errors", boot_time=6),
-        "pass",
+        "inconclusive",
     ),
     "a long outage with flaps allowed": (case(HELD, within("converge", 4, settle=0.2, **FLAPS), outage(0, 0, 20)), "fail"),
     "an allowed flap": (case(HELD, within("converge", 2, **FLAPS), outage(0, 0, 1), outage(0, 6, 1)), "pass"),
@@ -111,6 +119,16 @@ COUNTER_EXAMPLES = {
     "brief errors in a long stall": ("errors", case(HELD, STAY, outage(0, 4, 1), troubles=stall(2, 8)), "inconclusive"),
     "forbidden errors in a long stall": ("errors", case(HELD, NEVER, outage(0, 4, 1), troubles=stall(2, 8)), "fail"),
     "errors just within allowed": ("errors", case(SHORT, NEVER | {"allowed": 0.3}, outage(0, 1.03, 1.79)), "inconclusive"),
+    "a break between two outages in a stall": (
+        "errors",
+        case(SHORT, within("converge", 3, **FLAPS), outage(0, 0, 1.5), outage(0, 3.5, 1.5), troubles=stall(1.2, 2.6)),
+        "inconclusive",
+    ),
+    "a whole outage and a break in a stall": (
+        "errors",
+        case(SHORT, within("converge", 3, **FLAPS), outage(0, 0.5, 1), outage(0, 3.5, 1.5), troubles=stall(0.3, 3.5)),
+        "inconclusive",
+    ),
     "one error": ("errors", case(SHORT, NEVER, outage(0, 3, 0.001)), "fail"),
     "errors well after a member resumes": ("errors", case(PAUSED, NEVER, outage(0, 1, 1, "undo")), "pass"),
     "the usual few errors": ("noise", case(HELD, NEVER), "pass"),

@@ -140,7 +140,8 @@ def _windows(objective: Objective, others: Sequence[Objective], truth: Truth) ->
         ends = [other.at for other in later if other in judged and not _bad_before(truth, other.at)]
         end = min(ends, default=max(truth.watched_until, origin + watch))
         if ends or not _bad_before(truth, end):  # other acts end the window only if the system recovers from them
-            acts = [other.at for other in later] + [other.undo for other in truth.injections if other.undo >= origin + watch]
+            undos = [other.undo for other in truth.injections if not other.restart and other.undo >= origin + watch]
+            acts = [other.at for other in later] + undos
             ends += [act for act in acts if act < end and not _bad_before(truth, act)]
         yield one.at, origin, min(ends, default=end), bool(ends)
 

@@ -17,13 +17,14 @@ from dataclasses import dataclass, replace
 from itertools import accumulate, groupby, pairwise
 from typing import Final, Literal
 
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from meshkit_chaos.judge.verdict import Measurement
 from meshkit_chaos.slo import Goodness, IndicatorKind
 
 # One skipped tick cannot hide an outage of two rounds with their own length; two skipped ticks can.
 _GAP_ROUNDS: Final = 2.5
+LONGEST_SPAN_ROUNDS: Final = 3.5  # of a counter: a server's scrapes of two rounds, and the time that they take
 _SLACK_ROUNDS: Final = 2  # the last round may have been on its way when observation ended
 
 Censored = Literal["", "bad", "unknown", "short"]
@@ -135,8 +136,11 @@ def windowed(instants: Sequence[Instant], question: Question) -> tuple[Instant, 
 
 
 def _with_gaps(instants: Sequence[Instant], question: Question) -> Iterator[Instant]:
-    if question.kind == "event":  # a counter integrates: a longer span between two rounds misses nothing
-        yield from instants
+    if question.kind == "event":  # a counter integrates: a long span misses no increase, but it can hide a good stretch
+        for instant in instants:
+            hides_a_break = instant.state == "bad" and instant.end - instant.start > LONGEST_SPAN_ROUNDS * question.every
+            unknown = [structs.replace(instant, state="unknown")] if hides_a_break and question.flaps_allowed else []
+            yield from (*unknown, instant, *unknown)
         return
     for earlier, later in pairwise(instants):
         yield earlier

@@ -159,9 +159,10 @@ def later_acts(record: Record, act: Act, objective: Objective, objectives: Seque
     acts = (found for one in (objective, *judges) for found in acts_of(record, one, objectives))
     judged = {one.node for one in acts if not isinstance(one, str)}
     later = [window for window in struck(record) if window.intended >= act.begun and window.node != act.node]
+    undos = [window.revert_intended for window in struck(record) if not window.restarts]  # a restart has nothing to undo
     return LaterActs(
         judged=tuple(window.intended for window in later if window.node in judged),
         injections=tuple(window.intended for window in later if window.node not in judged),
-        undos=tuple(undo for window in struck(record) if (undo := window.revert_intended) is not None and undo > act.begun),
+        undos=tuple(undo for undo in undos if undo is not None and undo > act.begun),
         repetition=act.repetition,
     )

@@ -20,6 +20,7 @@ from msgspec import structs
 
 from meshkit_chaos.indicators import IndicatorPoint
 from meshkit_chaos.journal.record import PhaseSpan, Record, fault_windows
+from meshkit_chaos.judge.estimator import LONGEST_SPAN_ROUNDS
 from meshkit_chaos.judge.indicators import bad_values, every_of, judged_as, near_names
 from meshkit_chaos.judge.observation import observed
 from meshkit_chaos.judge.phrases import say, say_between, say_share
@@ -30,7 +31,6 @@ from meshkit_chaos.slo import Goodness, Indicator, IndicatorKind, Objective
 
 _GAP_ROUNDS = 1.5  # beyond this a round is missing
 _TOLERATED_ROUNDS = 2  # a clean hand-over inside one round can show none or two
-_LONGEST_SPAN_ROUNDS = 3.5  # a server's scrapes of two rounds, and the time that they take
 _MS = 10**6
 
 
@@ -186,7 +186,7 @@ def _bursts(points: Sequence[IndicatorPoint], every: int) -> Iterator[list[Indic
     """Runs of bad spans. A span that is longer than usual may hide a break between two outages, so it stands alone."""
     burst: list[IndicatorPoint] = []
     for earlier, point in zip([*points[:1], *points], points, strict=False):
-        alone = point.tick - earlier.tick > _GAP_ROUNDS * every or point.end - point.start > _LONGEST_SPAN_ROUNDS * every
+        alone = point.tick - earlier.tick > _GAP_ROUNDS * every or point.end - point.start > LONGEST_SPAN_ROUNDS * every
         if burst and (alone or point.state != "bad"):
             yield burst
             burst = []
