@@ -38,7 +38,11 @@ def served(handler: Handler, *, tls: ssl.SSLContext | None = None) -> Iterator[s
             address.append(url)
             ready.set()
             await stop.wait()
-        for _ in range(3):
+        while handshakes := asyncio.all_tasks() - {asyncio.current_task()}:  # they have not reached the handler yet
+            for task in handshakes:
+                task.cancel()
+            await asyncio.gather(*handshakes, return_exceptions=True)
+        for _ in range(10):
             await asyncio.sleep(0)  # a connection that was cut is gone some turns later, one behind TLS after more
 
     thread = threading.Thread(target=lambda: loop.run_until_complete(serve()), daemon=True)
