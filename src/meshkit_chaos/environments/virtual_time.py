@@ -45,7 +45,12 @@ class VirtualTimeLoop(asyncio.SelectorEventLoop):
     def time(self) -> float:
         return self._virtual_now
 
-    def run_in_executor(self, executor: object, func: Callable[[*Args], T], *args: *Args) -> asyncio.Future[T]:  # noqa: ARG002
+    def run_in_executor(
+        self,
+        executor: object,  # noqa: ARG002  # no thread is used
+        func: Callable[[*Args], T],
+        *args: *Args,
+    ) -> asyncio.Future[T]:
         done: asyncio.Future[T] = self.create_future()
         try:
             done.set_result(func(*args))

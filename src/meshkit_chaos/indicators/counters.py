@@ -142,7 +142,7 @@ class Counters:
             return False
         last, end = self._last[labels], later.round.end
         ended = (one for one in facts.windows if one.reverted is not None and last.read.earliest < one.reverted <= end)
-        unnoticed = tuple(one for one in ended if last.unbroken_since < one.intended)
+        unnoticed = tuple(one for one in ended if last.unbroken_since < one.intended and (one.restarts or _stops(one)))
         return not last.value or label(labels, "member") not in restarted_during(unnoticed, last.since, end)
 
     def _step(self, labels: Labels, later: _Look, facts: Facts, read: Read, *, followed: bool) -> _Step | None:
@@ -170,6 +170,11 @@ def _read_at(a_round: Round, sampled: int, durations: SeriesLike | None) -> Read
     return Read(sampled, sampled, round(seconds * 10**9))
 
 
+def _stops(window: FaultWindow) -> bool:
+    """Whether a fault always stops its members. Others, such as a clock jump, only start one again if it crashed."""
+    return window.fault in CATALOGUE and CATALOGUE[window.fault].silences
+
+
 def _counting(member: str, since: int, until: int, windows: tuple[FaultWindow, ...], *, kept: bool) -> _Spans:
     """When a member that was not seen between two instants can have counted what it reports now.
 
@@ -182,7 +187,7 @@ def _counting(member: str, since: int, until: int, windows: tuple[FaultWindow, .
         if window.restarts:
             return ((since if kept else window.intended, until),)
         back = window.revert_intended
-        if window.fault in CATALOGUE and CATALOGUE[window.fault].silences and back is not None and back <= until:
+        if _stops(window) and back is not None and back <= until:
             replaced = not kept and member in restarted_during((window,), since, until)
             return ((back, until),) if replaced else ((since, window.acted or back), (back, until))
     return ((since, until),)
