@@ -55,7 +55,8 @@ def test_a_series_is_not_gone_between_two_evaluations(name, states, every, phase
     indicator = Indicator(name="i", query=f"count(serving unless on(instance) {name})", band=Band.parse("== 3"))
     record = record_with(indicator, series(name, times, instance="m2", job="mesh"))
     points = series_of(record, indicator)
-    assert {one.state for one in points if times[0] + SECOND <= one.tick <= times[-1]} == states
+    assert {one.state for one in points if times[0] + SECOND <= one.tick <= times[-1]} <= {"bad", "unknown"}
+    assert {one.state for one in points if times[1] + SECOND <= one.tick <= times[-1]} <= states
     assert points[-1].state == "good"
 
 
@@ -79,3 +80,36 @@ def test_the_absence_of_a_rule_reaches_back_to_its_last_evaluation(every, phase)
     indicator = Indicator(name="i", query="absent(job:healthy) or vector(0)", band=Band.parse("== 0"), missing="skip")
     points = series_of(record_with(indicator, series("job:healthy", times, job="mesh")), indicator)
     assert BROKEN[0] < max(one.start for one in points if one.state == "bad") < BROKEN[1]
+
+
+@pytest.mark.parametrize(("every", "phase"), [(1, 250), (2, 1450), (3, 50)])
+@pytest.mark.parametrize("query", ["absent(job:healthy) or vector(0)", "1 - job:healthy"])
+def test_a_missed_evaluation_is_not_good(query, every, phase):
+    """The gap is too short for the series to count as ended."""
+    times = list(range(phase * MS, HELD.ended, every * SECOND))
+    missed = times.pop(5)
+    indicator = Indicator(name="i", query=query, band=Band.parse("== 0"), missing="skip")
+    points = series_of(record_with(indicator, series("job:healthy", times, job="mesh")), indicator)
+    assert {one.state for one in points if missed + 400 * MS < one.tick < times[5]} == {"unknown"}
+    assert {one.state for one in points if one.tick > times[5] + 400 * MS} == {"good"}
+
+
+@SLOWER
+def test_a_series_ends_when_its_rule_writes_the_others(every, phase):
+    """No round is unknown, and the old value is not counted after that evaluation."""
+    times = list(range(phase * MS, HELD.ended, every * SECOND))
+    indicator = Indicator(name="i", query="count(node:serving)", band=Band.parse("== 2"), missing="skip")
+    written = (series("node:serving", times[:3] if one == "m2" else times, instance=one, job="mesh") for one in MEMBERS)
+    points = series_of(record_with(indicator, *written), indicator)
+    assert {one.value for one in points if times[0] + SECOND < one.tick < times[3]} == {3}
+    assert {one.value for one in points if one.tick > times[3] + 400 * MS} == {2}
+
+
+@pytest.mark.parametrize("name", ["ALERTS", "job:broken"])
+def test_an_alert_that_fired_once_does_not_fire_for_five_minutes(name):
+    """Nothing shows when it ended, so the run must not fail."""
+    converge = structs.replace(objectives_of(HELD)[0], within=Duration(5 * SECOND))
+    indicator = Indicator(name="i", query=f"count({name}) or vector(0)", band=Band.parse("== 0"), missing="skip")
+    record = record_with(indicator, series(name, [BROKEN[0] + 250 * MS], instance="m2", job="mesh"))
+    finding = judge_objective(record, converge, SimpleNamespace(indicators=(indicator,), objectives=(converge,)))
+    assert finding.verdict == "inconclusive"

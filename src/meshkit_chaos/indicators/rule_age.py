@@ -10,7 +10,7 @@ from __future__ import annotations
 import math
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator, Sequence
-from itertools import chain
+from itertools import chain, pairwise
 from typing import Final
 
 from meshkit_chaos.indicators.facts import Facts
@@ -51,7 +51,7 @@ class RuleAge:
         return min([a_round.start, *scraped, *evaluated])
 
     def doubt(self, a_round: Round, facts: Facts) -> str:
-        """Why a series may only seem to be gone, or empty. Call ``since`` first.
+        """Why a series may only seem to be gone or to be there, or empty. Call ``since`` first.
 
         A rule that is named like a member's own metric is recorded as gone at the member's next scrape.
         """
@@ -62,6 +62,8 @@ class RuleAge:
                 return (
                     f"{name} is written less often than {member} is scraped: if it is a recording rule, put a colon in its name"
                 )
+            if (is_rule(name) or not member) and _is_overdue(series, a_round.tick, every, baseline_end=facts.baseline[1]):
+                return f"{name} has no new sample, so its series may have ended"
         return ""
 
     def _sort_series(self, storage: Storage) -> None:
@@ -118,6 +120,21 @@ def _may_go_on(series: SeriesLike, tick: int, every: int) -> bool:
     written = [series.times[place] for place in range(max(0, end - 4), end) if not is_stale(series.values[place])]
     spacing = written[-1] - written[-2] if len(written) > 1 else EvaluationSettings().lookback_ns
     return bool(written) and spacing > _JITTER * every and tick - written[-1] < _JITTER * spacing + every
+
+
+def _is_overdue(series: SeriesLike, tick: int, every: int, *, baseline_end: int) -> bool:
+    """Whether a series has missed an evaluation. Raw samples have no staleness markers, so its end is noticed later.
+
+    A single sample shows no spacing. That matters only for a series that a fault may have started, such as a short alert.
+    """
+    end = bisect_right(series.times, tick)
+    if not end or is_stale(series.values[end - 1]):
+        return False
+    written = [series.times[place] for place in range(max(0, end - 4), end) if not is_stale(series.values[place])]
+    if len(written) == 1 and written[0] < baseline_end:
+        return False
+    spacing = min((later - earlier for earlier, later in pairwise(written)), default=every)
+    return tick - written[-1] > _JITTER * max(spacing, every)
 
 
 def _rests_on(storage: Storage, by: int, every: int) -> int:

@@ -394,5 +394,7 @@ def _told(
         hints.append("two rounds are tolerated where nothing is said; `tolerate: 0s` tolerates none")
     if verdict == "inconclusive" and (near := near_names(record, indicator.query)):
         hints.append(f"query {indicator.query!r}: {near}")
+    if verdict == "inconclusive" and points and not hints:
+        hints.append("the samples are too far apart to show whether the limit was kept; sample more often")
     judged = finding(objective, verdict, sentence, hint="; ".join(hints), evidence=tuple(span.seq for span in spans))
     return structs.replace(judged, share=share)
