@@ -14,7 +14,7 @@ from meshkit_chaos.deliver.load import load_routing
 from meshkit_chaos.deliver.settings import Routing
 from meshkit_chaos.gate.grammar import instant_ns
 from meshkit_chaos.history.memory import MemoryHistory
-from meshkit_chaos.history.model import PastInvocation, PastObjective, PastRun, PastScenario
+from meshkit_chaos.history.model import PastInvocation, PastObjective, PastRun, PastScenario, RunContext
 from meshkit_chaos.judge.verdict import EnvironmentName, OutcomeName, VerdictName
 
 DAY = 24 * 3600 * 10**9
@@ -58,6 +58,7 @@ class Shown:
     invalidated: str = ""
     was: str = ""
     plan: str = "p"
+    file: str = ""
 
 
 def result(shown: Shown, *, invocation: str, at: int, subject: dict[str, str]) -> PastScenario:
@@ -83,6 +84,7 @@ def result(shown: Shown, *, invocation: str, at: int, subject: dict[str, str]) -
         objectives=verdicts if runs else {},
         runs=runs,
         was=shown.was,
+        context=RunContext(options=("--file", shown.file), settings="s") if shown.file else RunContext(),
     )
 
 

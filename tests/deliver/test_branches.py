@@ -212,3 +212,11 @@ def test_a_quarter_of_three_branches() -> None:
     assert len(tickets) == 4, "what main broke again is the ticket that it had"
     assert world.count == 90 + 90 - len(SILENT) + 45
     assert max(one.at for one in world.sent()) >= START + 89 * DAY
+
+
+def test_a_summary_names_its_branch_in_the_title():
+    """Except the default branch."""
+    world = World(routes(routes="[{id: all, to: [chat], occasions: [summary]}]"))
+    (of_main,), (of_release,) = world.night(0, PASSES), world.night(0.1, PASSES, branch="release/1.1")
+    assert " on " not in of_main.message.title
+    assert " on release/1.1: " in of_release.message.title

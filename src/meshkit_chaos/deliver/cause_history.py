@@ -186,7 +186,7 @@ def occurrences(around: CauseHistory) -> tuple[Occurrence, ...]:
     found: list[Occurrence] = []
     for result in sorted(around.results, key=lambda one: one.scenario):
         for cause in causes_of(result):
-            line = around.of(cause)
+            line = _same_file(around.of(cause), result)
             if any(clean(one, cause) for one in line if _newer(one, result)):
                 continue
             found.append(Occurrence(cause, result, _row(line, result)))
@@ -244,7 +244,22 @@ def _clean_row_of(around: CauseHistory, member: Cause, branch: str) -> int:
     last = next((one for one in known if shows(one, member)), None)
     nights = [one for one in known if _is_nightly(one, around.nightly)]
     strict = branch == SHARED and around.nightly
-    return len(_leading_clean(nights if nights or strict else known, member, after=last))
+    counting = nights if nights or strict else known
+    showing = {_file_of(one): one for one in known if shows(one, member) and one.at > around.invocation.at - GONE.ns}
+    lines = [_same_file(counting, one) for one in showing.values()] or [counting]
+    return min(len(_leading_clean(line, member, after=last)) for line in lines)
+
+
+def _same_file(results: Sequence[PastScenario], result: PastScenario) -> Sequence[PastScenario]:
+    """Without the results of other files that have the same id at the same commit. A file that was moved stays one line."""
+    own = {one.subject.get("commit") for one in (result, *results) if _file_of(one) == _file_of(result)} - {None}
+    others = {_file_of(one) for one in results if one.subject.get("commit") in own} - {_file_of(result), ""}
+    return [one for one in results if _file_of(one) not in others] if _file_of(result) else results
+
+
+def _file_of(result: PastScenario) -> str:
+    """Empty if an earlier version indexed the result."""
+    return result.context.file.removeprefix("./") if result.context.settings else ""
 
 
 def _where_seen(around: CauseHistory, known: Sequence[PastScenario], member: Cause) -> tuple[PastScenario, ...]:

@@ -12,6 +12,7 @@ from datetime import UTC, datetime, timedelta
 from msgspec import structs
 
 from meshkit_chaos.deliver.action import Action, Delivery, Occasion, Ticket
+from meshkit_chaos.deliver.branches import place_of
 from meshkit_chaos.deliver.cause import Cause, digest
 from meshkit_chaos.deliver.cause_history import branch_of, cause_history, merged, occurrences
 from meshkit_chaos.deliver.deciding_causes import ChannelView, decide_causes
@@ -132,7 +133,7 @@ def _summary(view: ChannelView, night: NightResults, before: dict[str, tuple[Pas
         channel=view.channel.id,
         thread=thread.key,
         occasion="summary",
-        message=summary(view.routing, night, before=before),
+        message=summary(view.routing, night, before=before, place=place_of(view.branch, view.around.nightly)),
         reason=f"night to {night.day}{f', {branch}' if branch else ''}: summary; {why}",
         at=view.now,
         edits=True,

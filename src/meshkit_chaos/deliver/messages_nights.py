@@ -83,8 +83,8 @@ Before = Mapping[str, tuple[PastScenario, ...]]
 """The results of each scenario in the night before, where they are known."""
 
 
-def summary(routing: Routing, night: NightResults, *, before: Before) -> Message:
-    """The night at a glance."""
+def summary(routing: Routing, night: NightResults, *, before: Before, place: str = "") -> Message:
+    """The night at a glance. ``place`` names the branch in the title, unless it is the default branch."""
     newest = night.invocations[-1]
     tally = counts(night.verdicts.values())
     bad = [name for name, verdict in night.verdicts.items() if verdict != "pass"]
@@ -105,7 +105,7 @@ def summary(routing: Routing, night: NightResults, *, before: Before) -> Message
     if night.verdicts and night.verdict != "pass" and not bad:
         lead = f"{lead}; {'; '.join(dict.fromkeys(one.sentence for one in night.invocations if one.verdict != 'pass'))}"
     return Message(
-        title=line(f"{routing.project}, night to {night.day}: {title}", 200),
+        title=line(f"{routing.project}, night to {night.day}{place}: {title}", 200),
         lead=line(f"{lead}.", 600),
         tone="bad" if night.dirty else tone,
         facts=facts(
