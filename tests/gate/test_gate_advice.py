@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import shlex
 import time
+from itertools import pairwise
 from pathlib import Path
 
 import pytest
@@ -201,4 +202,67 @@ def test_a_file_of_another_environment_class_is_not_asked_for_again(tmp_path, mo
     pushed()
     imported_run("--file", "other.yaml")
     imported_run()
+    assert decision()["open"]
+
+
+def failed_night(*subject):
+    Path("slow.yaml").write_text(MESH % SLOW)
+    command(
+        "run",
+        "--env",
+        "slow.yaml",
+        "--out",
+        "results/bad",
+        "--subject",
+        "commit=HEAD",
+        *(f"--subject={one}" for one in subject),
+    )
+    assert command("history", "import", "results/bad").code == 0
+
+
+@pytest.mark.parametrize("renames", [("b", "c"), ("b", "c", "d"), ("b", "b")], ids=["twice", "three times", "was is removed"])
+def test_a_failed_night_follows_renames_without_a_run(tmp_path, monkeypatch, renames):
+    """Only git knows the ids in between."""
+    start(tmp_path, monkeypatch, NO_FAILED_NIGHT)
+    failed_night("branch=main")
+    for old, new in pairwise(("a", *renames)):
+        write(new, more=f"    was: {old}\n" * (old != new))
+        pushed()
+    imported_run()
+    assert blocking() == {renames[-1]: "failed"}
+
+
+@pytest.mark.parametrize(
+    ("label", "branch", "counts"),
+    [
+        ("tag=v1", "main", True),
+        ("tag=v1", "release/1.1", True),
+        ("branch=release/1.0", "release/1.1", True),
+        ("branch=feature", "main", False),
+    ],
+)
+def test_a_failed_night_of_an_ancestor_counts(tmp_path, monkeypatch, label, branch, counts):
+    """Unless it ran for a branch that anybody can push to."""
+    start(tmp_path, monkeypatch, NO_FAILED_NIGHT)
+    failed_night(label)
+    git("checkout", "-qB", branch)
+    pushed()
+    imported_run(branch=branch)
+    assert blocking() == ({"a": "failed"} if counts else {})
+
+
+def test_each_cluster_must_pass_each_file_of_one_id(tmp_path, monkeypatch):
+    """The stricter file ran in one cluster only."""
+    start(tmp_path, monkeypatch)
+    Path("chaos-gate.yaml").write_text(POLICY.replace('["*"]', '["*"], clusters: [eu, us]'))
+    write("a", limit=LAX)
+    write("a", file="strict.yaml")
+    pushed()
+    imported_run("--file", "strict.yaml", "--subject", "cluster=eu")
+    imported_run("--subject", "cluster=us")
+    (line,) = decision()["items"][0]["commands"]
+    assert "--file strict.yaml" in line
+    assert "cluster=us" in line
+    command(*shlex.split(line)[1:], "--out", "results/again")
+    command("history", "import", "results/again")
     assert decision()["open"]

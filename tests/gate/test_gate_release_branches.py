@@ -126,6 +126,9 @@ def test_a_revocation_counts_wherever_the_override_is_read(tmp_path, monkeypatch
     pushed()
     found = decision(build, refs)
     assert (found["open"], found["overrides"][0]["refusal"]) == (False, "revoked")
+    git("revert", "--no-commit", "HEAD")
+    pushed()
+    assert decision(build, refs)["overrides"][0]["refusal"] == "revoked"
 
 
 @POLICIES

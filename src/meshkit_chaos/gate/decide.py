@@ -37,6 +37,7 @@ from meshkit_chaos.history.clusters import cluster_of
 from meshkit_chaos.history.commands import run_command, subject_options
 from meshkit_chaos.history.model import RunContext
 from meshkit_chaos.judge.phrases import counted, listed, say_share
+from meshkit_chaos.scenario.names import any_same
 from meshkit_chaos.slo import Duration
 
 
@@ -135,7 +136,7 @@ class _Waiving:
             standby=standby,
             seldom=tuple(seldom.values()) if each_night else (),
             branch=branch,
-            renewed=self._renewed(about.scenario, branch),
+            renewed=self._renewed(about.scenario, branch if policy.reviews(branch) else ""),
             merge_into=self.file.branch,
         )
 
@@ -228,7 +229,17 @@ def _whole_policy(policy: Policy, evidence: Evidence, subject: Subject, *, now: 
             sentence = f"{module} was last under a fault {ago} ago; at most {within} is allowed"
         else:
             continue
-        yield _of_policy("not-exercised", sentence, remedy=f"run a scenario about {module}")
+        yield _of_policy("not-exercised", sentence, remedy=_exercise(module, policy, evidence))
+
+
+def _exercise(module: str, policy: Policy, evidence: Evidence) -> str:
+    where = f" in an environment of the class {policy.environment_class}" if policy.environment_class else ""
+    defined = evidence.files.defined if evidence.files else ()
+    found = next((one for one in defined if any_same([module], one.scenario.modules)), None)
+    if found is None:
+        return f"run a scenario that lists {module} in its `modules`{where}, and import the results"
+    command = run_command(found.scenario.id, RunContext().with_file(found.file), [])
+    return f"run a scenario about {module}{where}, and import the results: {command}"
 
 
 def _never_deployed(evidence: Evidence, policy: Policy, subject: Subject) -> list[str]:

@@ -108,7 +108,7 @@ def gather(
     labelled = (*known, *by_commit, *pruned, *_labelled(reader, policy, known))
     defined = {one.scenario.id for one in files.defined} if files else set()
     labels = [one.labels for one in files.defined] if files else []
-    renamed = other_names((*labelled, *labels))
+    renamed = other_names((*labelled, *labels, *(one.labels for one in (files.renames if files else ()))))
     labels += (one for one in labelled if one.scenario not in defined)
     labels += (one for one in (*by_commit, *pruned) if one.verdict == "fail")  # taking a tag off undoes no failure
     unknown = tuple(name for name in unknown if name not in defined)

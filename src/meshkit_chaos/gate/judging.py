@@ -7,6 +7,7 @@ result must be a pass, and fresh, and enough runs must have passed. Nothing that
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Iterable
 from dataclasses import replace
 from typing import Final
@@ -39,6 +40,7 @@ from meshkit_chaos.gate.selecting import by_file, in_class, named, only_simulate
 from meshkit_chaos.gate.sightings import sightings
 from meshkit_chaos.gate.waiving import missed, timed
 from meshkit_chaos.history.clusters import by_cluster, cluster_of, with_cluster
+from meshkit_chaos.history.commands import subject_options
 from meshkit_chaos.history.model import PastRun, PastScenario
 from meshkit_chaos.judge.phrases import counted, listed
 from meshkit_chaos.judge.verdict import VerdictName, worst
@@ -57,6 +59,7 @@ def judged(about: RequiredScenario, evidence: Evidence, policy: Policy) -> Item:
     if item is None and (lacking := _lacking_clusters(about)):
         item = _not_in_each_cluster(about, lacking)
         about = replace(about, trail=tuple(by_cluster(about.trail).get(next(iter(lacking)), ())))
+    item = item or _each_file_in_each_cluster(about)
     if item is None:
         item = seldom_accepted(_compared(about, evidence, policy), about)
     first_bad, last_good = sightings(about, item.code)
@@ -112,7 +115,7 @@ def _absent(about: RequiredScenario) -> Item | None:
         seen = about.elsewhere[0].environment_class or "of no known class"
         wanted = about.requirement.environment_class
         named = seen.startswith(f"{wanted}-")
-        remedy = f"write `environment_class: {wanted}-*` in the policy" if named else f"run it on {wanted}"
+        remedy = f"write `environment_class: {wanted}-*` in the policy" if named else _in_class(about, wanted)
         return item_of(about, "other-class", f"it ran on {seen}; {wanted} is required", remedy=remedy)
     if about.trail:
         last = about.trail[0]
@@ -122,11 +125,18 @@ def _absent(about: RequiredScenario) -> Item | None:
             remedy = f"deploy the binaries that are to be released, {_AGAIN}"
             remedy = f"give a --digest for every member; or {remedy}" if about.subject.members else remedy
             sentence = f"the newest result is of other binaries or another build ({words}), from {minute(last.at)}"
+            if deployed := dict.fromkeys(digest[:12] for run in last.runs for digest in run.binaries.values()):
+                sentence += f"; it deployed {listed(deployed)}"
             return item_of(about, "other-subject", sentence, remedy=about.way or remedy)
         return _run_first(about, "other-subject", f"the newest result is of {words}, from {minute(last.at)}", _AGAIN)
     where = f"it is in {about.defined.file}, and " if about.defined is not None else ""
     remedy = "run it for this subject, and import the results"
     return _run_first(about, "missing", f"{where}history holds no result of it", remedy)
+
+
+def _in_class(about: RequiredScenario, wanted: str) -> str:
+    build = shlex.join(subject_options(about.subject.pairs))
+    return f"run it with the --env of an environment whose `class` matches {wanted}, and with {build}; then import the results"
 
 
 def _run_first(about: RequiredScenario, code: Code, sentence: str, remedy: str) -> Item:
@@ -295,6 +305,27 @@ def _each_file(about: RequiredScenario) -> Item | None:
     return None
 
 
+def _each_file_in_each_cluster(about: RequiredScenario) -> Item | None:
+    """Clusters may each have a file of their own. Otherwise, each cluster must pass the scenario of each file."""
+    if about.scenario in named(about.requirement):
+        return None
+    variants = {one.file: one for one in about.variants}
+    for file, results in by_file(about.own, list(variants)).items():
+        for cluster in about.requirement.clusters:
+            there = [one for one in about.own if cluster_of(one) == cluster]
+            ran = [variants[name] for name in by_file(there, list(variants))]
+            own = tuple(one for one in results if cluster_of(one) == cluster)
+            of_file = replace(about, own=own, defined=variants[file])
+            if own and (item := _undecided(of_file) or _unproven(of_file)):
+                return _with(item, sentence=f"cluster {cluster}: {file}: {item.sentence}")
+            alike = [one for one in ran if one.environment == variants[file].environment]
+            if alike and all(easings(variants[file].scenario, one.scenario) for one in alike):
+                sentence = f"cluster {cluster}: {file} has another scenario for this id, which did not run there"
+                command = defined_command(replace(about, defined=variants[file]), cluster)
+                return item_of(about, "missing", sentence, remedy="run it there, and import the results", commands=[command])
+    return None
+
+
 def _lacking_clusters(about: RequiredScenario) -> dict[str, Item]:
     """A pass in one cluster does not make up for another whose job never ended, or proved nothing."""
     lacking: dict[str, Item] = {}
@@ -422,7 +453,10 @@ def _verdict_of(base: Item, about: RequiredScenario, policy: Policy, *, found: d
     if unseen:
         why = f"there is too little history to compare {listed(unseen)} with: {found[unseen[0]].lacks}"
         if policy.regression.until_baseline == "closed":
-            return _with(base, code="no-baseline", sentence=why, remedy="until_baseline: absolute-only", comparisons=every)
+            remedy = (
+                "wait for more runs of earlier builds; or merge `until_baseline: absolute-only` into the policy's `regression`"
+            )
+            return _with(base, code="no-baseline", sentence=why, remedy=remedy, comparisons=every)
         return _with(base, notes=(*base.notes, f"{why}: judged by its own limits only"), comparisons=every)
     if pooled := dict.fromkeys(cluster for told in found.values() for cluster in told.pooled):
         note = f"compared only together with other clusters, for want of runs: {listed(pooled)}"

@@ -18,6 +18,7 @@ from meshkit_chaos.gate.protected import git_text
 from meshkit_chaos.gate.scenario_files import UnknownLimits
 from meshkit_chaos.gate.subject import Subject
 
+_MOST_ANCESTORS: Final = 5000
 _SHALLOW: Final = UnknownLimits(
     cause="this clone is too shallow to show which branch the build is of",
     command="git fetch --unshallow origin '+refs/heads/*:refs/remotes/origin/*'",
@@ -86,6 +87,8 @@ def placed(subject: Subject, policy: Policy, policy_ref: str) -> Subject:
     fork = git_text(folder, "merge-base", "--end-of-options", policy_ref, commit) if commit else ""
     if not fork:
         return subject
+    ancestors = git_text(folder, "rev-list", "--first-parent", f"--max-count={_MOST_ANCESTORS}", commit)
+    subject = structs.replace(subject, ancestors=frozenset(ancestors.split()))
     if fork == commit:
         return _merged(subject, policy, policy_ref, commit, folder)
     lines = _release_branches(policy, policy_ref, commit, folder) or _bases(policy, policy_ref, commit, fork, folder)

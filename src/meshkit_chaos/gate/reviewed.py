@@ -61,12 +61,16 @@ def _beneath(commit: str, file: Path, protects: Callable[[str], bool]) -> Iterat
 
 
 def revoking_states(file: Path, policy: Policy) -> Iterator[bytes]:
-    """The file at the tip of each branch that may grant overrides, where it may hold a revocation."""
+    """Each version of the file that may hold a revocation, on the branches that may grant overrides or in their past."""
     listed = git_text(file.parent, "for-each-ref", "--format=%(objectname) %(refname)", _HEADS, _REMOTES).splitlines()
     tips = dict.fromkeys(tip for tip, ref in map(str.split, listed) if policy.reviews(_branch(ref)))
-    found = git_text(file.parent, "grep", "-lzFw", "-e", "revoked", *tips, "--", f":(literal){file.name}") if tips else ""
-    for tip in (name.partition(":")[0] for name in found.split("\0") if name):
-        yield run_git(file.parent, "cat-file", "blob", f"{tip}:./{file.name}").stdout
+    if not tips:
+        return
+    path = f":(literal){file.name}"
+    past = git_text(file.parent, "log", "--first-parent", f"--max-count={_MOST}", "--format=%H", *tips, "--", path).split()
+    found = git_text(file.parent, "grep", "-lzFw", "-e", "revoked", *dict.fromkeys((*tips, *past)), "--", path)
+    for commit in (name.partition(":")[0] for name in found.split("\0") if name):
+        yield run_git(file.parent, "cat-file", "blob", f"{commit}:./{file.name}").stdout
 
 
 def earlier_states(commit: str, file: Path) -> Iterator[bytes]:

@@ -55,13 +55,17 @@ class UnknownLimits(Struct, frozen=True, kw_only=True):
 
 
 class ScenarioFiles(Struct, frozen=True, kw_only=True):
-    """``where`` names the commit, and ``why`` explains why it counts. ``invalid`` lists the files that do not load."""
+    """``where`` names the commit, and ``why`` explains why it counts. ``invalid`` lists the files that do not load.
+
+    ``renames``: scenarios of earlier commits that had a ``was``. A second rename replaces it, and the id may never have run.
+    """
 
     where: str
     why: str = ""
     defined: tuple[Defined, ...] = ()
     invalid: tuple[str, ...] = ()
     unknown: UnknownLimits | None = None
+    renames: tuple[Defined, ...] = ()
 
     def find(self, scenario: str, *, file: str = "") -> Defined | None:
         """A scenario by its id. If several files have that id, the one in ``file`` is preferred."""

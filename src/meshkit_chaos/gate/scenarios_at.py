@@ -27,6 +27,9 @@ _USUAL_NAME: Final = "chaos-scenarios.yaml"
 _SUFFIXES: Final = (":/*.yaml", ":/*.yml", ":/*.json")
 _KEYS: Final = tuple(re.compile(rb"\b%s[\"']?\s*:" % key) for key in (b"version", b"scenarios", b"objectives", b"steps"))
 """A file that has all of these keys was meant as a scenario file, even if it does not load."""
+_WAS: Final = "(^|[^[:alnum:]_])was[\"']?[[:space:]]*:"
+_MOST_RENAMES: Final = 20
+"""The number of commits that are searched for earlier ids: the newest that added or removed a ``was``."""
 
 
 class ScenariosAt:
@@ -75,8 +78,21 @@ class ScenariosAt:
         invalid = dict.fromkeys(path for commit in commits for path, file in self._loaded(commit).items() if file is None)
         where = f"{source.ref} at {source.commit[:12]}"
         return ScenarioFiles(
-            where=where, why=source.why, defined=self._with_restores(defined), invalid=tuple(invalid), unknown=source.unknown
+            where=where,
+            why=source.why,
+            defined=self._with_restores(defined),
+            invalid=tuple(invalid),
+            unknown=source.unknown,
+            renames=self._renames(source, defined),
         )
+
+    def _renames(self, source: LimitSource, defined: Iterable[Defined]) -> tuple[Defined, ...]:
+        """Walks the history of the scenario files, so a ``was`` counts after it was replaced or removed."""
+        paths = dict.fromkeys(f":(literal){one.file}" for one in defined)
+        tips = filter(None, (source.commit, source.additions))
+        search = ("log", "--format=%H", "--full-history", f"--max-count={_MOST_RENAMES}", "-G", _WAS, *tips, "--", *paths)
+        commits = git_text(Path(), *search).split() if paths else ()
+        return tuple(one for commit in commits for one in self._defined(commit) if one.was)
 
     def _defined(self, commit: str) -> list[Defined]:
         found: list[Defined] = []

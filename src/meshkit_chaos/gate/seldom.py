@@ -105,6 +105,8 @@ def _counting(about: RequiredScenario, policy: Policy) -> Sequence[PastScenario]
 
     def counts(one: PastScenario) -> bool:
         branch = one.subject.get("branch", "")
+        if one.verdict == "fail" and one.subject.get("commit") in about.subject.ancestors and _of_a_release(one, policy):
+            return True
         if not alone:
             return branch in ("", own) or policy.protects(branch)
         of_default = branch in policy.default_branches or not one.subject.keys() & {"branch", "tag"}
@@ -113,6 +115,12 @@ def _counting(about: RequiredScenario, policy: Policy) -> Sequence[PastScenario]
 
     counting = list(filter(counts, about.nights))
     return counting if about.requirement.failures is not None else spread(by_todays_limits(counting, about.own))
+
+
+def _of_a_release(result: PastScenario, policy: Policy) -> bool:
+    """Whether it ran for a tag or a release branch. The default branch's nights are inherited by their date."""
+    branch = result.subject.get("branch", "")
+    return policy.protects(branch) and branch not in policy.default_branches if branch else "tag" in result.subject
 
 
 def seldom_accepted(item: Item, about: RequiredScenario) -> Item:

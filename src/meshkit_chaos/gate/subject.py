@@ -31,7 +31,7 @@ class Subject(Struct, frozen=True, kw_only=True):
     ``committed``: the commit's date in ns, or 0. ``branches``: where it was tested. ``lines``: the release branches on
     which the commit was made. ``forked``: the date of its newest ancestor on the default branch, or 0.
     ``branch``: the branch that the build belongs to, once that is decided. ``merged_into``: the default branch, if it has the
-    commit.
+    commit. ``ancestors``: the commit and its recent first parents.
     """
 
     pairs: dict[str, str] = {}
@@ -42,6 +42,7 @@ class Subject(Struct, frozen=True, kw_only=True):
     forked: int = 0
     branch: str = ""
     merged_into: str = ""
+    ancestors: frozenset[str] = frozenset()
     members: dict[str, str] = {}
     digests: tuple[str, ...] = ()
     branches: tuple[str, ...] = ()

@@ -152,6 +152,10 @@ class History(IndexReader):
     def mark(self, run: str, *, counts: bool, reason: str, by: str) -> Mark:
         """Say that a run does not count, or that it does after all. Raises UsageError for a run that is not known."""
         if self.invocation_of_run(run) is None:
+            if self.invocation(run) is not None:
+                raise UsageError(
+                    f"{run} is an invocation, not a run", hint=f"`meshkit-chaos history show {run}` lists its runs"
+                )
             raise UsageError(f"no run {run} is known", hint="`meshkit-chaos history show INVOCATION` lists runs")
         if not reason.strip():
             raise UsageError("a reason is needed", hint="say what those who look for this run later should know")
