@@ -59,6 +59,8 @@ class Shown:
     was: str = ""
     plan: str = "p"
     file: str = ""
+    took: int = 1
+    limit: int = 5
 
 
 def result(shown: Shown, *, invocation: str, at: int, subject: dict[str, str]) -> PastScenario:
@@ -89,7 +91,7 @@ def result(shown: Shown, *, invocation: str, at: int, subject: dict[str, str]) -
 
 
 def _run(shown: Shown, number: int, verdicts: dict[str, VerdictName], *, invocation: str, at: int) -> PastRun:
-    times = {"pass": (SECOND, 2 * SECOND), "fail": (8 * SECOND, 9 * SECOND)}
+    times = {"pass": (shown.took * SECOND, (shown.took + 1) * SECOND), "fail": (8 * SECOND, 9 * SECOND)}
     objectives = tuple(
         PastObjective(
             name=name,
@@ -98,7 +100,7 @@ def _run(shown: Shown, number: int, verdicts: dict[str, VerdictName], *, invocat
             indicator=shown.indicator,
             lo=times.get(verdict, (None, None))[0],
             hi=times.get(verdict, (None, None))[1],
-            limit=5 * SECOND,
+            limit=shown.limit * SECOND,
         )
         for name, verdict in verdicts.items()
     )

@@ -370,3 +370,12 @@ def test_a_new_branch_looks_back_on_the_nightlies() -> None:
     assert facts["last good"].startswith("2026-10-04 02:00Z")
     assert message.trend is not None
     assert (message.trend.values, message.trend.limit) == ((2.0, 2.0, 2.0, 2.0, 9.0), 5.0)
+
+
+@pytest.mark.parametrize(("took", "warns"), [(8, True), (1, False)])
+def test_a_recovery_by_a_raised_limit_says_so(took, warns):
+    """The limit went from 5 s to 60 s."""
+    world = World(routes("{close_after: 1}", routes="[{id: all, to: [chat], occasions: [first-failure, recovered]}]"))
+    world.night(0, Shown("a", "fail"))
+    (recovery,) = world.night(1, Shown("a", took=took, limit=60))
+    assert ("The limit of converge was raised from 5 s to 60 s" in recovery.message.lead) is warns

@@ -26,7 +26,9 @@ def night(verdict: VerdictName, day: float, *, strikes: int = 5, commit: str = "
     """So many strikes, so many days ago; of one that failed only the last."""
     words: list[VerdictName] = ["pass"] * (strikes - 1) + [verdict]
     runs = tuple(
-        one_run(word, number, prefix=f"D{day}x", moment=number * SECOND if window else None, spread=window or None)
+        one_run(
+            word, number, prefix=f"D{day}x", moment=number * SECOND + int(day * 1000) if window else None, spread=window or None
+        )
         for number, word in enumerate(words)
     )
     return result(verdict, hours=24 * day + 2, commit=commit or f"build{day}", runs=runs)

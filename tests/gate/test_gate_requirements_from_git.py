@@ -253,3 +253,48 @@ def test_one_scenario_for_two_environments_must_run_in_both(tmp_path, monkeypatc
     pushed()
     imported_run()
     assert blocking() == {"a": "missing"}
+
+
+@pytest.mark.parametrize("entry", ["more/b.yaml", "./more/b.yaml", "more/*"])
+def test_a_listed_file_that_moved_closes_the_gate(tmp_path, monkeypatch, entry):
+    """Once the policy lists the new path, a release branch still answers for the file under its old path."""
+    start(tmp_path, monkeypatch, f'files: [chaos-scenarios.yaml, "{entry}"]\n')
+    write("b", file="more/b.yaml")
+    pushed()
+    git("checkout", "-qb", "release/1.0")
+    hotfix = pushed()
+    imported_run(branch="release/1.0")
+    git("checkout", "-q", "main")
+    git("mv", "more", "other")
+    pushed()
+    imported_run()
+    assert blocking() == {"": "too-few-scenarios"}
+    Path("chaos-gate.yaml").write_text(Path("chaos-gate.yaml").read_text().replace("more/", "other/"))
+    pushed()
+    assert blocking(hotfix) == {"b": "missing"}
+
+
+def test_a_merged_build_that_meets_a_new_limit_needs_no_new_run(tmp_path, monkeypatch):
+    """Also if it is the only build in the history."""
+    start(tmp_path, monkeypatch)
+    write("a", limit=LAX)
+    build = pushed()
+    imported_run()
+    write("a")
+    pushed()
+    assert decision(build)["open"]
+
+
+@pytest.mark.parametrize("spelling", ["capitals", "tag object"])
+def test_a_failure_under_another_spelling_of_the_commit_blocks(tmp_path, monkeypatch, spelling):
+    """The failing run had no checkout that could resolve it."""
+    commit = start(tmp_path, monkeypatch)
+    git("tag", "-am", "v1", "v1")
+    stated = commit.upper() if spelling == "capitals" else git("rev-parse", "v1")
+    Path("slow.yaml").write_text(MESH % SLOW)
+    Path(".git").rename("away")
+    command("run", "--env", "slow.yaml", "--out", "results/bad", "--subject", f"commit={stated}")
+    Path("away").rename(".git")
+    command("history", "import", "results/bad")
+    imported_run()
+    assert blocking() == {"a": "failed"}

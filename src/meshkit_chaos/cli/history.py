@@ -77,7 +77,7 @@ def import_command(outs: tuple[Path, ...], history: str, artifacts: str | None, 
     with open_history(history, artifacts=artifacts, make=True) as opened:
         for out in outs:
             try:
-                if out.is_file() and out.suffix in (".json", ".jsonl") and not (out.parent / LOG).exists():
+                if out.is_file() and not (out.parent / LOG).exists():
                     told.append({"out": str(out), "how": "decision", "name": store_decision(opened.store, decision_in(out))})
                     continue
                 added = opened.add(out, documents=derived_documents)

@@ -28,7 +28,7 @@ from meshkit_chaos.deliver.routing import weight
 from meshkit_chaos.deliver.settings import Routing
 from meshkit_chaos.history.clusters import cluster_of
 from meshkit_chaos.history.model import PastScenario
-from meshkit_chaos.judge.phrases import counted, listed
+from meshkit_chaos.judge.phrases import counted, listed, say
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -88,7 +88,7 @@ def changed(details: CauseDetails, *, before: Sequence[Cause]) -> Message:
 def recovered(details: RecoveryDetails) -> Message:
     """It is gone: enough clean results came in a row."""
     often = " It came back too often: a person should look before its ticket is closed." if details.flapping else ""
-    note = f"{_unsteady(details)}{often}"
+    note = f"{_raised_limit(details) or _unsteady(details)}{often}"
     lead = f"{_row(details)} in a row since {seen(details.row[-1])}; first told on {minute(details.begun)}.{note}"
     title = f"Recovered: {details.routing.project}: {named(details.cause, details.members)}{details.place}"
     return _over(details, title=title, lead=lead, tone="good" if _all_passed(details) else "neutral")
@@ -100,6 +100,25 @@ def clean_so_far(details: RecoveryDetails, *, needed: int) -> Message:
     lead = f"{_row(details)} in a row since {seen(details.row[-1])}; {needed} end it. {begun}{_unsteady(details)}"
     title = f"Clean so far: {details.routing.project}: {named(details.cause, details.members)}{details.place}"
     return _over(details, title=title, lead=lead, tone="unsure")
+
+
+def _raised_limit(details: RecoveryDetails) -> str:
+    """Warns if the newest result passed with a time that the failing run's limit would not have allowed."""
+    for cause in details.members:
+        before, now = (
+            [
+                one
+                for result in results
+                if result.scenario == cause.scenario
+                for run in result.runs
+                for one in run.objectives
+                if one.name == cause.objective
+            ]
+            for results in (details.failed, details.row)
+        )
+        if before and now and (old := before[0].limit) and (new := now[0].limit) and old < (now[0].lo or 0) <= new:
+            return f" The limit of {cause.objective} was raised from {say(old)} to {say(new)}, and the old one is still missed."
+    return ""
 
 
 def _unsteady(details: RecoveryDetails) -> str:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from itertools import chain
 
@@ -61,6 +61,12 @@ class RequiredScenario:
     """A pass that is stored under a movable name of the commit."""
     siblings: tuple[PastScenario, ...] = ()
     """The build's results of all scenarios, newest first. They show how the build is tested in each cluster."""
+    weaker: frozenset[str] = frozenset()
+    """The invocations whose pass tested less than is required."""
+
+    def in_full(self, results: Iterable[PastScenario]) -> tuple[PastScenario, ...]:
+        """Without the passes that tested less than is required."""
+        return tuple(one for one in results if one.verdict != "pass" or one.invocation not in self.weaker)
 
     @property
     def every(self) -> tuple[PastScenario, ...]:
@@ -109,6 +115,7 @@ def case(requirement: Requirement, scenario: str, evidence: Evidence, *, now: in
         variants=tuple(one for one in evidence.files.defined if one.scenario.id == scenario) if evidence.files else (),
         unpinned=evidence.unpinned.get(scenario),
         siblings=tuple(sorted(chain.from_iterable(evidence.tested.values()), key=lambda one: one.at, reverse=True)),
+        weaker=frozenset(invocation for invocation, name in evidence.weaker if name == scenario),
         subject=subject,
         against=tuple(one for one in evidence.against.get(scenario, ()) if in_class(requirement, one.result)),
         nights=tuple(one for one in evidence.nights.get(scenario, ()) if in_class(requirement, one)),

@@ -49,7 +49,8 @@ def as_git_knows(subject: Subject, folder: Path) -> Subject:
     if not (whole := full_hash(given, folder)):
         return subject
     tags = git_text(folder, "tag", "--points-at", whole).splitlines()
-    names = (name for name in (given, *tags) if not whole.startswith(name.lower()))
+    objects = git_text(folder, "for-each-ref", "--format=%(objectname)", "--points-at", whole, _TAGS).split()
+    names = (name for name in (given, *tags, *objects) if not whole.startswith(name.lower()))
     return structs.replace(
         subject,
         pairs=subject.pairs if whole.startswith(given.lower()) else subject.pairs | {"commit": whole},

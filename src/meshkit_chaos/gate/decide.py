@@ -214,6 +214,11 @@ def _whole_policy(policy: Policy, evidence: Evidence, subject: Subject, *, now: 
         sentence = f"{listed(invalid)} of {evidence.files.where} cannot be loaded, so the required scenarios are not known"
         remedy = "fix what `meshkit-chaos lint` reports; or list only your scenario files in the policy, with `files: […]`"
         yield _of_policy("too-few-scenarios", sentence, remedy=remedy)
+    if selecting and evidence.files is not None and (unmatched := evidence.files.unmatched):
+        sentence = f"no scenario file matches {listed(unmatched)} in the policy's `files`"
+        yield _of_policy(
+            "too-few-scenarios", sentence, remedy="correct or remove that entry; paths start at the repository's root"
+        )
     if evidence.held_to_git and evidence.files is not None and (unknown := evidence.files.unknown):
         remedy = "; ".join(filter(None, (f"fetch it and ask again: {unknown.command}", unknown.others)))
         item = _of_policy("too-few-scenarios", f"{unknown.cause}, so its scenarios and limits are not known", remedy=remedy)

@@ -260,9 +260,14 @@ def _unproven(about: RequiredScenario) -> Item | None:
         what = f"it passed {age} ago" if whole_pass else f"it did not pass {age} ago, which an override accepts"
         sentence = f"{what}; at most {limit} is allowed"
         return _run_again(about, "stale", sentence, verdict="pass" if whole_pass else result.verdict)
-    passed = sum(_counts(about, run) for one in about.standing if _fresh(about, one) and good(about, one) for run in one.runs)
+    fresh = [one for one in about.standing if _fresh(about, one) and good(about, one)]
+    counting = fresh if _less_demanded(about) else about.in_full(fresh)  # that item comes next, and explains more
+    passed = sum(_counts(about, run) for one in counting for run in one.runs)
     if passed < about.requirement.runs:
-        sentence = f"{counted(passed, 'run')} passed; {about.requirement.runs} are required"
+        sentence = (
+            f"{counted(passed, 'run')} passed{' or were accepted' * bool(about.waivers)}; {about.requirement.runs} are required"
+        )
+        sentence += "; earlier runs tested less, and do not count" if len(counting) < len(fresh) else ""
         command = rerun_command(about, runs=about.requirement.runs - passed)
         remedy = "run it more often for this subject"
         return item_of(about, "too-few-runs", sentence, remedy=remedy, commands=[command], verdict="pass")
@@ -408,7 +413,8 @@ def _compared(about: RequiredScenario, evidence: Evidence, policy: Policy) -> It
         sentence = f"its result of {minute(silent[0].at)} decided nothing, and a comparison takes every result"
         return item_of(about, "inconclusive", sentence, remedy="mark that result as invalid, with the reason")
     earlier = [one for one in evidence.baseline.get(about.scenario, ()) if in_class(about.requirement, one)]
-    found = {name: compared_objective(about, name, earlier, rules) for name in about.wanted(result)}
+    in_full = replace(about, own=about.in_full(about.own))
+    found = {name: compared_objective(in_full, name, earlier, rules) for name in about.wanted(result)}
     return _verdict_of(base, about, policy, found=found)
 
 

@@ -62,4 +62,5 @@ def _at_moments(one: PastScenario) -> tuple[int, ...]:
 
 
 def _passed(results: Iterable[PastScenario], least: int) -> int:
-    return sum(run.verdict == "pass" and window_of(run) >= max(least, 1) for one in results for run in one.runs)
+    """A job with a fixed seed repeats its moments, and each counts once."""
+    return len({run.moment for one in results for run in one.runs if run.verdict == "pass" and window_of(run) >= max(least, 1)})

@@ -64,7 +64,7 @@ def rerun_command(about: RequiredScenario, *more: str, cluster: str = "", runs: 
     one = about.defined
     if one is None or one.in_build is None:
         return _run(about, more, cluster, runs)
-    if about.scenario in one.in_build and one.commit not in about.subject.aliases:
+    if about.scenario in one.in_build and one.commit not in about.subject.aliases and not one.stricter:
         return _run(replace(about, defined=structs.replace(one, file=one.in_build[about.scenario])), more, cluster, runs)
     return " && ".join([*_restore(about), _run(replace(about, scenario=one.scenario.id), more, cluster, runs)])
 

@@ -11,9 +11,11 @@ from meshkit_chaos.scenario.model import Scenario
 class Defined(Struct, frozen=True, kw_only=True):
     """A scenario in ``file`` at ``commit``. ``was`` is its former id.
 
-    ``environment`` is the path of the environment that its file names. ``needs`` holds that path if the build lacks the file.
+    ``environment`` is the path of the environment that its file names. ``needs`` holds that path if the build lacks the file,
+    or its version demands less.
     ``restore``: a checkout of the build may hold another version of the scenario, or none. ``in_build``: the build's file
-    for each scenario id that it has; None if git does not know the build.
+    for each scenario id that it has; None if git does not know the build. ``stricter``: a run of the build's own version
+    would not count.
     """
 
     scenario: Scenario
@@ -23,6 +25,7 @@ class Defined(Struct, frozen=True, kw_only=True):
     environment: str = ""
     needs: tuple[str, ...] = ()
     restore: bool = True
+    stricter: bool = False
     in_build: dict[str, str] | None = None
 
     @property
@@ -58,6 +61,7 @@ class ScenarioFiles(Struct, frozen=True, kw_only=True):
     """``where`` names the commit, and ``why`` explains why it counts. ``invalid`` lists the files that do not load.
 
     ``renames``: scenarios of earlier commits that had a ``was``. A second rename replaces it, and the id may never have run.
+    ``unmatched``: entries of the policy's ``files`` that match no scenario file on the policy's own branch.
     """
 
     where: str
@@ -66,6 +70,7 @@ class ScenarioFiles(Struct, frozen=True, kw_only=True):
     invalid: tuple[str, ...] = ()
     unknown: UnknownLimits | None = None
     renames: tuple[Defined, ...] = ()
+    unmatched: tuple[str, ...] = ()
 
     def find(self, scenario: str, *, file: str = "") -> Defined | None:
         """A scenario by its id. If several files have that id, the one in ``file`` is preferred."""

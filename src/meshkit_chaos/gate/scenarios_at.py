@@ -13,6 +13,7 @@ from typing import Final
 from msgspec import structs
 
 from meshkit_chaos.errors import UsageError
+from meshkit_chaos.gate.demands import easings, environment_easings
 from meshkit_chaos.gate.limit_source import LimitSource, limit_source
 from meshkit_chaos.gate.policy import Policy
 from meshkit_chaos.gate.protected import git_text, read_at, run_git
@@ -84,7 +85,14 @@ class ScenariosAt:
             invalid=tuple(invalid),
             unknown=source.unknown,
             renames=self._renames(source, defined),
+            unmatched=self._unmatched(),
         )
+
+    def _unmatched(self) -> tuple[str, ...]:
+        if not self._policy.files or not (trunk := self._source("").commit):
+            return ()
+        names = self._candidates(trunk)
+        return tuple(pattern for pattern in self._policy.files if not any(_matches(name, (pattern,)) for name in names))
 
     def _renames(self, source: LimitSource, defined: Iterable[Defined]) -> tuple[Defined, ...]:
         """Walks the history of the scenario files, so a ``was`` counts after it was replaced or removed."""
@@ -122,13 +130,24 @@ class ScenariosAt:
         def files_of(one: Defined) -> dict[str, str] | None:
             return {one.scenario.id: one.file} if (one.file, one.scenario.id) in built else in_build
 
-        return tuple(structs.replace(one, restore=restore(one), in_build=files_of(one)) for one in defined)
+        def stricter(one: Defined) -> bool:
+            own = built.get((one.file, one.scenario.id))
+            return own is not None and (
+                bool(one.needs) or any(not less.objective for less in easings(one.scenario, own.scenario))
+            )
+
+        return tuple(
+            structs.replace(one, restore=restore(one), stricter=stricter(one), in_build=files_of(one)) for one in defined
+        )
 
     def _needs(self, name: str, commit: str) -> tuple[str, ...]:
         if not name or self._commit in ("", commit):
             return ()
         in_build, in_source = (git_text(Path(), "ls-tree", one, "--", name) for one in (self._commit, commit))
-        return (name,) if in_source and not in_build else ()
+        if not in_source or in_build == in_source:
+            return ()
+        stands, built = (self._environment(name, one) for one in (commit, self._commit))
+        return (name,) if not in_build or (stands and built and environment_easings(stands, built)) else ()
 
     def _load(self, commit: str) -> dict[str, ScenarioFile | None]:
         """The scenario files of a commit, by their paths from the working directory. None for one that does not load."""
@@ -147,7 +166,18 @@ class ScenariosAt:
         usual = git_text(self._folder, "ls-tree", "--full-name", "--name-only", "-z", commit, "--", _USUAL_NAME)
         names = dict.fromkeys(name.removeprefix(f"{commit}:") for name in f"{usual}\0{found}".split("\0") if name)
         patterns = self._policy.files or ("*",)
-        return [name for name in names if any(fnmatchcase(name, pattern.removeprefix("./")) for pattern in patterns)]
+        moved = self._moved_since(commit) if not all(_matches(name, patterns) for name in names) else {}
+        return [name for name in names if _matches(name, patterns) or _matches(moved.get(name, name), patterns)]
+
+    def _moved_since(self, commit: str) -> dict[str, str]:
+        """The new paths of files that moved on the policy's branch. The policy lists those, not a release branch's paths."""
+        renames = ("diff", "--name-status", "--find-renames", "--diff-filter=R", "--no-relative", "-z")
+        words = git_text(self._folder, *renames, commit, self._source("").commit, "--", *_SUFFIXES).split("\0")
+        return dict(zip(words[1::3], words[2::3], strict=False))
+
+
+def _matches(name: str, patterns: Iterable[str]) -> bool:
+    return any(fnmatchcase(name, pattern.removeprefix("./")) for pattern in patterns)
 
 
 def _ids(defined: Iterable[Defined]) -> set[str]:

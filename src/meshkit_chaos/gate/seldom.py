@@ -64,7 +64,7 @@ def _least_mended(about: RequiredScenario, policy: Policy, limit: Failures) -> t
     found = []
     for cluster in (*sorted(failing.intersection(about.requirement.clusters)), ""):
         own, every = ([one for one in results if cluster in ("", cluster_of(one))] for results in (about.own, counting))
-        found.append((passed_since(own, every), failed_window(every), cluster))
+        found.append((passed_since(about.in_full(own), about.in_full(every)), failed_window(every), cluster))
     return min(found, key=lambda one: one[0])
 
 

@@ -15,13 +15,15 @@ from meshkit_chaos.clock import minute
 from meshkit_chaos.gate.comparing import objective_of
 from meshkit_chaos.gate.demands import Eased, Easing, easings, environment_easings
 from meshkit_chaos.gate.evidence import EARLIER, Evidence
+from meshkit_chaos.gate.mending import spread
 from meshkit_chaos.gate.policy import Policy
 from meshkit_chaos.gate.scenario_files import ScenarioFiles
 from meshkit_chaos.gate.selecting import by_file, in_class
 from meshkit_chaos.gate.subject import Subject
 from meshkit_chaos.history.clusters import cluster_of, with_cluster
 from meshkit_chaos.history.model import Ask, HistoryReader, PastRun, PastScenario, Recorded
-from meshkit_chaos.history.striking import window_of
+from meshkit_chaos.history.striking import CHOSEN, window_of, windows_of
+from meshkit_chaos.judge.phrases import say
 from meshkit_chaos.scenario.environment import EnvironmentDescription
 from meshkit_chaos.scenario.model import Scenario
 
@@ -87,7 +89,22 @@ def with_easings(evidence: Evidence, reader: HistoryReader, policy: Policy, subj
             if more is not None:
                 found[name] = _joined(found[name], more) if name in found else more
     unread = tuple(name for name, newest in decided.items() if newest.verdict == "pass" and recorded(newest.invocation) is None)
-    return structs.replace(evidence, eased=found, unread=unread, held_to_git=forms.committed is not not_committed)
+    weaker = frozenset(_weaker_passes(evidence, decided, comparing))
+    held_to_git = forms.committed is not not_committed
+    return structs.replace(evidence, eased=found, weaker=weaker, unread=unread, held_to_git=held_to_git)
+
+
+def _weaker_passes(evidence: Evidence, newest: Mapping[str, PastScenario], comparing: _Comparing) -> Iterator[tuple[str, str]]:
+    """Only where passes are counted, because each one costs a record to read."""
+    counted = {
+        name for one in evidence.asked if one.requirement.runs > 1 or one.requirement.regression for name in one.scenarios
+    }
+    for name, model in newest.items():
+        nights = spread(evidence.nights.get(name, ()))
+        own = evidence.tested[name] if name in counted or name in evidence.nights else ()
+        for one in (*own, *nights):
+            if one.verdict == "pass" and comparing.is_weaker(one, model):
+                yield one.invocation, name
 
 
 def _of_other_results(evidence: Evidence, comparing: _Comparing) -> Iterator[tuple[str, Eased | None]]:
@@ -158,11 +175,41 @@ class _Comparing:
         stands = self.forms.committed(structs.replace(ran, environments=places), name, self._own(newest))
         if stands is not None:
             where = _of_place(stands.environment, ran.environments.get(scenario))
-            return _told(stands.where, (*easings(stands.scenario, form), *where))
+            return _told(stands.where, (*easings(stands.scenario, form), *where, *_chosen_moment(stands.scenario, newest)))
         if by_git_alone:
             return None
+        if chosen := _chosen_moment(form, newest):
+            return _told("in its own file", chosen)
         than = (self._compared(earlier, where, newest, ran) for earlier, where in self._elsewhere(scenario, newest))
         return next((one for one in than if one is not None), None)
+
+    def is_weaker(self, result: PastScenario, newest: PastScenario) -> bool:
+        """Whether the runs of a pass tested less than is required. Without git, the build's newest result is the standard."""
+        if result.invocation == newest.invocation or _same_settings(result, newest):
+            return False
+        ran, model = (self.forms.recorded(one.invocation) for one in (result, newest))
+        if ran is None or model is None or newest.scenario not in model.scenarios:
+            return False
+        then = next((one for one in (result.scenario, result.was) if one in ran.scenarios), None)
+        if then is None:
+            return False
+        form, place = ran.scenarios[then], ran.environments.get(then)
+        name = self.stands_for.get(newest.scenario, newest.scenario)
+        stands = self.forms.committed(
+            structs.replace(ran, environments={name: place} if place else {}), name, self._own(newest)
+        )
+        if stands is None and (cluster_of(result), ran.file) != (cluster_of(newest), model.file):
+            return False
+        stands = stands or Committed(
+            where="", scenario=model.scenarios[newest.scenario], environment=model.environments.get(then)
+        )
+        found = (
+            *easings(stands.scenario, structs.replace(form, repeats=stands.scenario.repeats)),
+            *_of_place(stands.environment, place),
+            *_chosen_moment(stands.scenario, result),
+        )
+        own = self.subject.tested_by(result, self.policy.match)  # its late times need an override anyway
+        return any(not (one.objective and own) and not _kept(one, list(result.runs)) for one in found)
 
     def eased_in_cluster(self, results: tuple[PastScenario, ...]) -> Eased | None:
         """A cluster may have documents of its own, so what others were asked says nothing about it."""
@@ -191,7 +238,9 @@ class _Comparing:
         return eased if (late and len(late) == len(eased.easings)) or not self._stood(results) else _told(eased.than, late)
 
     def _stood(self, results: tuple[PastScenario, ...]) -> bool:
-        """Whether the build was asked what its protected branch asked of another build then: it did not ease that itself."""
+        """Whether the build's limits were reviewed: it is merged, or its protected branch held another build to the same."""
+        if self.subject.merged_into:
+            return True
         newest = next(one for one in results if one.runs)
         ran = self.forms.recorded(newest.invocation)
         own = self._own(newest)
@@ -239,6 +288,19 @@ class _Comparing:
         for one in beside[:EARLIER]:
             named = one.subject.get("commit") or "an earlier build"
             yield one, f"in {named} (nothing here tells how it stands on the protected branch; --policy-ref does)"
+
+
+def _same_settings(one: PastScenario, other: PastScenario) -> bool:
+    return bool(one.context.settings) and (one.context.settings, windows_of([one])) == (
+        other.context.settings,
+        windows_of([other]),
+    )
+
+
+def _chosen_moment(stands: Scenario, result: PastScenario) -> tuple[Easing, ...]:
+    if not stands.spread.ns or CHOSEN not in windows_of([result]):
+        return ()
+    return (Easing(sentence=f"spread: {say(stands.spread.ns)} → a chosen moment"),)
 
 
 def _of_place(stands: EnvironmentDescription | None, ran: EnvironmentDescription | None) -> tuple[Easing, ...]:

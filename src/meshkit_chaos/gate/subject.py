@@ -61,7 +61,10 @@ class Subject(Struct, frozen=True, kw_only=True):
         """How history may have this commit: as it is given, in short, and as some of ``stated`` have it."""
         names = dict.fromkeys((self.commit, *self.aliases) if self.commit else ())
         short = (name[:length] for name in names if _HASH.fullmatch(name) for length in range(LEAST, len(name)))
-        return tuple(dict.fromkeys((*names, *short, *self.movable, *(one for one in stated if self._is_commit(one)))))
+        capitals = (name.upper() for name in names if _HASH.fullmatch(name))
+        return tuple(
+            dict.fromkeys((*names, *short, *capitals, *self.movable, *(one for one in stated if self._is_commit(one))))
+        )
 
     def _is_commit(self, stated: str) -> bool:
         return bool(self.commit) and any(same_commit(name, stated) for name in (self.commit, *self.aliases))

@@ -1,0 +1,95 @@
+"""Runs that tested less than is required count for nothing, also when a later run tested everything."""
+
+from __future__ import annotations
+
+import shlex
+from pathlib import Path
+
+import pytest
+from command_lines import command
+from gate_repository import git
+from life_model import FAST, MESH, POLICY, SLOW
+from real_repository import blocking, decision, imported_run, pushed, start, write
+
+SCENARIOS = Path("chaos-scenarios.yaml")
+SPREAD = "    spread: 10s\n"
+STRICTER = {
+    "a longer hold": (SCENARIOS, "hold: 5s", "hold: 9s"),
+    "a spread": (SCENARIOS, "  - id: a\n", "  - id: a\n" + SPREAD),
+    "more members": (Path("mesh.yaml"), "count: 3", "count: 5"),
+}
+
+
+def change(file, old, new):
+    assert old in file.read_text()
+    file.write_text(file.read_text().replace(old, new))
+
+
+def follow_advice(build):
+    """Run the first suggested command in a checkout of the build."""
+    line = next(line for item in decision(build)["items"] for line in item["commands"])
+    git("checkout", "-q", "-f", "--detach", build)
+    for program, *words in map(shlex.split, line.split(" && ")):
+        if program == "git":
+            git(*words)
+        else:
+            out = f"results/advice-{len(list(Path('results').iterdir()))}"
+            assert command(*words, "--out", out).code == 0
+            command("history", "import", out)
+
+
+@pytest.mark.parametrize("stricter", STRICTER)
+def test_runs_from_before_main_became_stricter_are_not_counted(tmp_path, monkeypatch, stricter):
+    """The advice leads out, one step at a time."""
+    start(tmp_path, monkeypatch)
+    Path("chaos-gate.yaml").write_text(POLICY.replace('["*"]', '["*"], runs: 3'))
+    build = pushed()
+    imported_run("--repeat", "3")
+    change(*STRICTER[stricter])
+    pushed()
+    assert blocking(build) == {"a": "no-objective"}
+    follow_advice(build)
+    assert decision(build)["open"]
+    monkeypatch.setenv("MESHKIT_CHAOS_HISTORY", str(tmp_path / "state" / "second"))
+    command("history", "import", "results/0")
+    imported_run(commit=build)
+    assert blocking(build) == {"a": "too-few-runs"}
+    follow_advice(build)
+    assert decision(build)["open"]
+
+
+@pytest.mark.parametrize("refs", [("--policy-ref", "origin/main"), ()], ids=["policy from git", "policy from the checkout"])
+def test_a_chosen_moment_does_not_stand_for_a_spread(tmp_path, monkeypatch, refs):
+    """A normal run does."""
+    start(tmp_path, monkeypatch)
+    write("a", more=SPREAD)
+    pushed()
+    imported_run("--moment", "2s")
+    (item,) = decision(refs=refs)["items"]
+    assert (item["code"], item["eased"]) == ("no-objective", ["spread: 10 s → a chosen moment"])
+    follow_advice(git("rev-parse", "HEAD"))
+    assert decision(refs=refs)["open"]
+
+
+@pytest.mark.parametrize("weaker", ["one seed", "a shorter hold", "an earlier build with a shorter hold"])
+def test_only_full_runs_at_new_moments_show_that_a_defect_is_gone(tmp_path, monkeypatch, weaker):
+    """Eleven passes follow a failing night."""
+    start(tmp_path, monkeypatch)
+    write("a", more=SPREAD)
+    Path("mesh.yaml").write_text(MESH % SLOW)
+    pushed()
+    imported_run()
+    Path("mesh.yaml").write_text(MESH % FAST)
+    pushed()
+    if weaker == "one seed":
+        for _ in range(2):
+            imported_run("--repeat", "6", "--seed", "1")
+    else:
+        change(SCENARIOS, "hold: 5s", "hold: 4s")
+        imported_run("--repeat", "11")
+        git("restore", str(SCENARIOS))
+    build = pushed() if "earlier" in weaker else git("rev-parse", "HEAD")
+    imported_run("--seed", "1")
+    assert blocking() == {"a": "failed"}
+    follow_advice(build)
+    assert decision()["open"]
