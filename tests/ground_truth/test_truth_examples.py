@@ -253,3 +253,14 @@ def test_a_hold_goes_on_while_another_fault_is_injected_or_undone(kind: str, anc
     stays = {"stay": "ok", "id": "stay", "during": "hold", "tolerate": 1.5, "allowed": 0}
     example = case(steps, stays, outage(1, 0, 3, anchor), boot_time=3, source=source)
     assert run_case(example, plan_of(example)).verdict["verdict"] == "fail"
+
+
+@pytest.mark.parametrize("source", ["probe", "scrape", "prometheus"])
+@pytest.mark.parametrize("steps", [[fault("kill", hold=3)], [fault("restart")]], ids=["kill", "restart"])
+@pytest.mark.parametrize(("bad_once_ready", "verdict"), [(2, "inconclusive"), (0, "pass")])
+def test_a_good_stretch_during_a_slow_start_is_no_recovery(bad_once_ready: int, verdict: str, steps: Any, source: Any) -> None:
+    """The member boots for 3 s, and the limit is 2 s."""
+    outages = [outage(0, 0, 0.8), outage(0, 3, bad_once_ready, "injection" if steps[0]["fault"] == "restart" else "undo")]
+    example = case(steps, within("recover", 2, settle=0.6, **FLAPS), *outages, boot_time=3, source=source)
+    found = run_case(example, plan_of(example)).verdict
+    assert (found["verdict"], "was ready only after" in str(found)) == (verdict, verdict == "pass")

@@ -23,12 +23,12 @@ BROKEN = (11 * SECOND, 20 * SECOND + 500 * MS)
 SLOWER = pytest.mark.parametrize(("every", "phase"), [(3, 250), (4, 1850), (5, 50)])
 
 
-def record_with(indicator, *more):
+def record_with(indicator, *more, scraped=lambda member, at: True):
     """Members are scraped once a second."""
     schedule = Schedule(every=SECOND, lag=0, member_label="instance", members={one: one for one in MEMBERS})
     assembler, recorder = Assembler(schedule, begin=0), Recorder()
     for member, phase in zip(MEMBERS, (100, 400, 700), strict=True):
-        times = range(phase * MS, HELD.ended, SECOND)
+        times = [at for at in range(phase * MS, HELD.ended, SECOND) if scraped(member, at)]
         assembler.take(series(name, times, instance=member, job="mesh") for name in ("up", "serving"))
     assembler.take(more)
     for round_, samples in assembler.due(HELD.ended, ClockMap(offset=0, error=0)):
@@ -113,3 +113,24 @@ def test_an_alert_that_fired_once_does_not_fire_for_five_minutes(name):
     record = record_with(indicator, series(name, [BROKEN[0] + 250 * MS], instance="m2", job="mesh"))
     finding = judge_objective(record, converge, SimpleNamespace(indicators=(indicator,), objectives=(converge,)))
     assert finding.verdict == "inconclusive"
+
+
+@pytest.mark.parametrize("stale_at", [18_950, 19_250, 19_550], ids=["no member", "one member", "two members"])
+@pytest.mark.parametrize("name", ["job:broken", "ALERTS"])
+def test_a_rule_that_is_evaluated_after_a_stall_rests_on_the_scrapes_before_it(name, stale_at):
+    """Prometheus stood still from 13 s to 19 s, and had not scraped every member again when it evaluated the rule."""
+    times = [at for at in range(stale_at * MS % SECOND, HELD.ended, SECOND) if at < 13 * SECOND or at >= stale_at * MS]
+    values = [float(BROKEN[0] <= at <= stale_at * MS) for at in times]
+    indicator = Indicator(name="i", query=name, band=Band.parse("== 0"))
+    rule = series(name, times, values, job="mesh")
+    record = record_with(indicator, rule, scraped=lambda _, at: not 13 * SECOND < at < 19 * SECOND)
+    assert max(one.start for one in series_of(record, indicator) if one.state == "bad") < 13 * SECOND
+
+
+def test_a_target_that_is_gone_does_not_age_a_rule():
+    """The others go on being scraped."""
+    times = range(250 * MS, HELD.ended, SECOND)
+    indicator = Indicator(name="i", query="job:broken", band=Band.parse("== 0"))
+    rule = series("job:broken", times, [float(is_broken(at)) for at in times], job="mesh")
+    record = record_with(indicator, rule, scraped=lambda member, at: member != "m1" or at < HELD.hit)
+    assert max(one.start for one in series_of(record, indicator) if one.state == "bad") > BROKEN[1] - 2 * SECOND

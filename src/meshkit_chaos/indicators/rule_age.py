@@ -20,6 +20,7 @@ from meshkit_chaos.promql.selection import Selection, latest
 from meshkit_chaos.promql.series import is_rule, is_stale
 
 _JITTER: Final = 1.1
+_SCRAPES_WITHOUT: Final = 3
 _UP: Final = "up"
 _TOOK: Final = "scrape_duration_seconds"
 
@@ -117,7 +118,7 @@ def _may_go_on(series: SeriesLike, tick: int, every: int) -> bool:
     end = bisect_right(series.times, tick)
     if not end or not is_stale(series.values[end - 1]):
         return False
-    written = [series.times[place] for place in range(max(0, end - 4), end) if not is_stale(series.values[place])]
+    written = _last_written(series, tick, 4)
     spacing = written[-1] - written[-2] if len(written) > 1 else EvaluationSettings().lookback_ns
     return bool(written) and spacing > _JITTER * every and tick - written[-1] < _JITTER * spacing + every
 
@@ -130,7 +131,7 @@ def _is_overdue(series: SeriesLike, tick: int, every: int, *, baseline_end: int)
     end = bisect_right(series.times, tick)
     if not end or is_stale(series.values[end - 1]):
         return False
-    written = [series.times[place] for place in range(max(0, end - 4), end) if not is_stale(series.values[place])]
+    written = _last_written(series, tick, 4)
     if len(written) == 1 and written[0] < baseline_end:
         return False
     spacing = min((later - earlier for earlier, later in pairwise(written)), default=every)
@@ -138,6 +139,19 @@ def _is_overdue(series: SeriesLike, tick: int, every: int, *, baseline_end: int)
 
 
 def _rests_on(storage: Storage, by: int, every: int) -> int:
-    """When the member was scraped whose last scrape by then was the oldest; an interval before, where that is not known."""
-    scraped = (latest(series, by, EvaluationSettings()) for series in storage.named(_UP))
-    return min((one[0] for one in scraped if one is not None), default=by - every)
+    """The oldest of the members' last scrapes by then; an interval before, if there is none.
+
+    After a stall or a restart, Prometheus evaluates rules on the scrapes from before, however old those are. A target is left
+    out only if the others have been scraped several times without it.
+    """
+    scrapes = [recent for series in storage.named(_UP) if (recent := _last_written(series, by, _SCRAPES_WITHOUT))]
+    since = max((times[0] for times in scrapes if len(times) == _SCRAPES_WITHOUT), default=0)
+    current = [sample[0] for series in storage.named(_UP) if (sample := latest(series, by, EvaluationSettings())) is not None]
+    interrupted = [times[-1] for times in scrapes if times[-1] >= since - every]
+    return min([*current, *interrupted], default=by - every)
+
+
+def _last_written(series: SeriesLike, by: int, count: int) -> list[int]:
+    """The times of the last samples that are no staleness markers, oldest first."""
+    end = bisect_right(series.times, by)
+    return [series.times[place] for place in range(max(0, end - 2 * count), end) if not is_stale(series.values[place])][-count:]

@@ -26,6 +26,7 @@ class Act:
 
     The time until a started member is ready is the member's own. ``since`` is the intent of the injection ``node``, from when
     a disturbance belongs to it. ``repetition`` is the next injection, for a ``recover`` whose fault comes again.
+    ``ready``: when the undo was complete and its members were ready; 0 for an injection.
     """
 
     name: str
@@ -36,6 +37,7 @@ class Act:
     seqs: tuple[int, ...]
     repetition: int | None = None
     restart: bool = False
+    ready: int = 0
 
 
 def observed(record: Record, indicator: Indicator) -> tuple[IndicatorPoint, ...]:
@@ -134,7 +136,13 @@ def _revert(windows: Sequence[FaultWindow]) -> Act | str:
         name, begun, acknowledged = f"{last.node} started the new process", last.intended, last.acted
     begun = max(begun, last.starting or 0)
     return Act(
-        name=name, node=last.node, since=last.intended, begun=begun, acknowledged=max(begun, acknowledged), seqs=last.seqs
+        name=name,
+        node=last.node,
+        since=last.intended,
+        begun=begun,
+        acknowledged=max(begun, acknowledged),
+        seqs=last.seqs,
+        ready=last.reverted or 0,
     )
 
 

@@ -347,7 +347,7 @@ def _bad_for(share: Share) -> str:
     """For how long it was bad, as far as that counts."""
     if share.unknown:  # which the longest time includes, and the sentence tells apart
         return say(share.bad)
-    return say_between(share.least - share.least % _MS, share.most) if share.most else say(0)
+    return say_between(share.least - share.least % _MS, min(share.most, share.observed)) if share.most else say(0)
 
 
 def _shares_told(share: Share, forgiven: tuple[int, int], *, during: str) -> tuple[str, str]:
@@ -355,7 +355,7 @@ def _shares_told(share: Share, forgiven: tuple[int, int], *, during: str) -> tup
     bad, allowed = _bad_for(share), f"({say_share(share.allowed)} allowed)"
     if not forgiven[1]:
         return f"bad for {bad} of {during}", allowed
-    tolerated = say_between(forgiven[0] - forgiven[0] % _MS, forgiven[1])
+    tolerated = say_between(forgiven[0] - forgiven[0] % _MS, min(forgiven[1], share.observed))
     if bad == say(0):
         return f"bad for {tolerated} of {during}, which `tolerate` allows", allowed
     return f"bad for {bad} of {during}, and for {tolerated} more, which `tolerate` allows", allowed

@@ -24,10 +24,15 @@ def spans_of(record: Record, during: PhaseName | None, *, without_stalls: bool =
     if during == "inject":
         return _joined([*spans, *_turns(record)])
     if during == "hold":
-        held = _joined([*_held(record), *_turns(record)])
-        acting = [replace(span, phase="hold") for span in phases if _overlaps_faults(record, span)]
-        return _joined([*_within(spans, held), *_within(acting, _joined(_in_force(record)))]) or spans
+        return _holding(record, phases) if _holding(record, phase_spans(record)) else spans
     return spans
+
+
+def _holding(record: Record, phases: Sequence[PhaseSpan]) -> tuple[PhaseSpan, ...]:
+    waits = [span for span in phases if span.phase == "hold"]
+    held = _joined([*_held(record), *_turns(record)])
+    acting = [replace(span, phase="hold") for span in phases if _overlaps_faults(record, span)]
+    return _joined([*_within(waits, held), *_within(acting, _joined(_in_force(record)))])
 
 
 def _without_stalls(record: Record, during: PhaseName | None) -> list[PhaseSpan]:

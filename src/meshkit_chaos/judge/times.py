@@ -24,7 +24,7 @@ from meshkit_chaos.judge.phrases import at_least, at_most, counted, listed, say,
 from meshkit_chaos.judge.slow_runner import time_lost, undo_delay
 from meshkit_chaos.judge.struck import struck
 from meshkit_chaos.judge.verdict import Finding, Measurement, VerdictName, worst
-from meshkit_chaos.judge.windows import interrupted, measure
+from meshkit_chaos.judge.windows import LaterActs, interrupted, measure
 from meshkit_chaos.slo import Indicator, Objective
 
 _DURATION: Final = re.compile(r"[\d.]+m?s\b")
@@ -119,10 +119,34 @@ def _judge_from(
         result = structs.replace(result, hint="; ".join(filter(None, [values, result.hint])))
     if objective.form == "converge" and indicator.kind == "state" and result.verdict != "fail":
         result = structs.replace(result, sentence=result.sentence + _healed_by_undo(record, act, answer.measurement, instants))
+    if result.verdict == "pass" and act.ready:
+        result = _with_readiness(
+            result, act, question_of(record, objective, indicator, act), instants_of(points, indicator.band), later
+        )
     if result.verdict == "pass" or objective.flaps == "allowed" or not answer.measurement.flaps:
         return result
     first = estimate(instants, replace(question, flaps_allowed=True))
     return structs.replace(result, sentence=result.sentence + _first_recovery(first, answer.measurement))
+
+
+def _with_readiness(passed: Finding, act: Act, question: Question, instants: Sequence[Instant], later: LaterActs) -> Finding:
+    """A query does not count a member that is still starting, so a good stretch before it is ready may be no recovery."""
+    starting = act.ready - act.acknowledged
+    if question.flaps_allowed and starting > question.every:
+        onset = max(question.onset_within, starting + 2 * question.every)
+        answer = measure(instants, replace(question, onset_within=onset), later).answer
+        if not isinstance(answer, NotSeen) and against_limit(answer.measurement) != "pass":
+            sentence = (
+                f"it is not known whether {passed.indicator} recovered in time: it was good while the member was starting, "
+                f"and bad again by the time that the member was ready, {say(starting)} after {act.name}"
+            )
+            hint = "remove `flaps: allowed`, or set `onset_within` to more than the member needs to start"
+            measured = structs.replace(answer.measurement, lo=passed.measured.lo if passed.measured else 0)
+            return structs.replace(passed, verdict="inconclusive", sentence=sentence, hint=hint, measured=measured)
+    if starting <= question.limit:
+        return passed
+    note = f"the member itself was ready only after {say(starting)}, which this indicator does not show"
+    return structs.replace(passed, sentence=f"{passed.sentence}; {note}")
 
 
 def finding(
