@@ -93,3 +93,30 @@ def test_only_full_runs_at_new_moments_show_that_a_defect_is_gone(tmp_path, monk
     assert blocking() == {"a": "failed"}
     follow_advice(build)
     assert decision()["open"]
+
+
+@pytest.mark.parametrize("weaker", [("hold: 5s", "hold: 4s"), ("within: 2s", "within: 9s")])
+def test_a_full_run_in_another_class_does_not_vouch_for_a_weaker_one(tmp_path, monkeypatch, weaker):
+    """The requirement is about the class of the older run."""
+    start(tmp_path, monkeypatch)
+    Path("chaos-gate.yaml").write_text(POLICY.replace('["*"]', '["*"], environment_class: "big*"'))
+    Path("big.yaml").write_text(MESH % (SLOW if "within" in weaker[0] else FAST) + "class: big\n")
+    pushed()
+    change(SCENARIOS, *weaker)
+    imported_run("--env", "big.yaml")
+    git("restore", str(SCENARIOS))
+    imported_run()
+    assert blocking() == {"a": "no-objective"}
+
+
+def test_an_inconclusive_result_is_held_to_the_limits_too(tmp_path, monkeypatch):
+    """The requirement names only the objective that passed, by a raised limit."""
+    start(tmp_path, monkeypatch)
+    Path("chaos-gate.yaml").write_text(POLICY.replace('["*"]', "[a], objectives: [converge-one-leader]"))
+    Path("mesh.yaml").write_text(MESH % SLOW)
+    change(SCENARIOS, "within: 2s}", "within: 2s}, {converge: one-leader, id: close, within: 3200ms}")
+    pushed()
+    change(SCENARIOS, "within: 2s", "within: 9s")
+    assert command("run", "--out", "results/0", "--subject", "commit=HEAD", "--subject", "branch=main").code == 2
+    command("history", "import", "results/0")
+    assert blocking() == {"a": "no-objective"}

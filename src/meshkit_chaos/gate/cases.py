@@ -62,11 +62,11 @@ class RequiredScenario:
     siblings: tuple[PastScenario, ...] = ()
     """The build's results of all scenarios, newest first. They show how the build is tested in each cluster."""
     weaker: frozenset[str] = frozenset()
-    """The invocations whose pass tested less than is required."""
+    """The invocations whose result tested less than is required."""
 
     def in_full(self, results: Iterable[PastScenario]) -> tuple[PastScenario, ...]:
-        """Without the passes that tested less than is required."""
-        return tuple(one for one in results if one.verdict != "pass" or one.invocation not in self.weaker)
+        """Without the results that tested less than is required. A failure always stays."""
+        return tuple(one for one in results if one.verdict == "fail" or one.invocation not in self.weaker)
 
     @property
     def every(self) -> tuple[PastScenario, ...]:

@@ -79,7 +79,7 @@ class Evidence(Struct, frozen=True, kw_only=True):
     simulated: frozenset[str] = frozenset()
     eased: dict[str, Eased] = {}
     weaker: frozenset[tuple[str, str]] = frozenset()
-    """The invocation and scenario of passes that tested less than is required. Their runs are not counted."""
+    """The invocation and scenario of results that tested less than is required. Their runs are not counted."""
     unread: tuple[str, ...] = ()
     held_to_git: bool = False
     """Whether records were to be compared with the scenarios of a protected branch."""

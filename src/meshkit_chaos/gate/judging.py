@@ -261,7 +261,8 @@ def _unproven(about: RequiredScenario) -> Item | None:
         sentence = f"{what}; at most {limit} is allowed"
         return _run_again(about, "stale", sentence, verdict="pass" if whole_pass else result.verdict)
     fresh = [one for one in about.standing if _fresh(about, one) and good(about, one)]
-    counting = fresh if _less_demanded(about) else about.in_full(fresh)  # that item comes next, and explains more
+    weaker = frozenset() if _less_demanded(about) else about.weaker  # that item comes next, and explains more
+    counting = [one for one in fresh if one.invocation not in weaker]
     passed = sum(_counts(about, run) for one in counting for run in one.runs)
     if passed < about.requirement.runs:
         sentence = (

@@ -79,8 +79,7 @@ def with_easings(evidence: Evidence, reader: HistoryReader, policy: Policy, subj
     decided = {
         name: newest
         for name in dict.fromkeys(name for asked in evidence.asked for name in asked.scenarios)
-        if (newest := next((one for one in evidence.tested.get(name, ()) if one.runs), None))
-        and newest.verdict in ("pass", "fail")
+        if (newest := next((one for one in evidence.tested.get(name, ()) if one.runs), None)) and _may_count(newest)
     }
     found = {name: told for name, newest in decided.items() if (told := comparing.eased(name, newest)) is not None}
     found = {name: left for name, told in found.items() if (left := comparing.left(told, evidence.tested[name])) is not None}
@@ -88,14 +87,23 @@ def with_easings(evidence: Evidence, reader: HistoryReader, policy: Policy, subj
         for name, more in _of_other_results(evidence, comparing):
             if more is not None:
                 found[name] = _joined(found[name], more) if name in found else more
-    unread = tuple(name for name, newest in decided.items() if newest.verdict == "pass" and recorded(newest.invocation) is None)
-    weaker = frozenset(_weaker_passes(evidence, decided, comparing))
+    unread = tuple(name for name, newest in decided.items() if _passed_in_part(newest) and recorded(newest.invocation) is None)
+    weaker = frozenset(_weaker_results(evidence, decided, comparing))
     held_to_git = forms.committed is not not_committed
     return structs.replace(evidence, eased=found, weaker=weaker, unread=unread, held_to_git=held_to_git)
 
 
-def _weaker_passes(evidence: Evidence, newest: Mapping[str, PastScenario], comparing: _Comparing) -> Iterator[tuple[str, str]]:
-    """Only where passes are counted, because each one costs a record to read."""
+def _may_count(result: PastScenario) -> bool:
+    """An inconclusive result counts if an override accepts it, or if the requirement names other objectives."""
+    return result.verdict in ("pass", "fail", "inconclusive")
+
+
+def _passed_in_part(result: PastScenario) -> bool:
+    return result.verdict == "pass" or (result.verdict == "inconclusive" and "pass" in result.objectives.values())
+
+
+def _weaker_results(evidence: Evidence, newest: Mapping[str, PastScenario], comparing: _Comparing) -> Iterator[tuple[str, str]]:
+    """Only where runs are counted, because each one costs a record to read."""
     counted = {
         name for one in evidence.asked if one.requirement.runs > 1 or one.requirement.regression for name in one.scenarios
     }
@@ -103,7 +111,7 @@ def _weaker_passes(evidence: Evidence, newest: Mapping[str, PastScenario], compa
         nights = spread(evidence.nights.get(name, ()))
         own = evidence.tested[name] if name in counted or name in evidence.nights else ()
         for one in (*own, *nights):
-            if one.verdict == "pass" and comparing.is_weaker(one, model):
+            if _may_count(one) and comparing.is_weaker(one, model):
                 yield one.invocation, name
 
 
@@ -114,9 +122,12 @@ def _of_other_results(evidence: Evidence, comparing: _Comparing) -> Iterator[tup
         for name in asked.scenarios:
             counting = [one for one in evidence.tested.get(name, ()) if in_class(asked.requirement, one)]
             yield from ((name, comparing.missed(result)) for result in _late_passes(counting))
+            with_runs = tuple(one for one in counting if one.runs)
+            if with_runs and with_runs[0] is not evidence.tested[name][0] and _may_count(with_runs[0]):
+                yield name, comparing.eased_in_cluster(with_runs)  # the newest result is of another environment class
             files = [one.file for one in evidence.files.defined if one.scenario.id == name] if evidence.files else []
             for file, results in by_file(counting, files).items():
-                eased = comparing.eased_in_cluster(results) if results[0].verdict in ("pass", "fail") else None
+                eased = comparing.eased_in_cluster(results) if _may_count(results[0]) else None
                 yield name, eased and structs.replace(eased, file=file)
 
 
@@ -145,7 +156,7 @@ def _by_required_cluster(evidence: Evidence) -> Iterator[tuple[PastScenario, ...
             for one in evidence.tested.get(name, ()):
                 if one.runs and cluster_of(one) in groups:
                     groups[cluster_of(one)].append(one)
-            yield from (tuple(results) for results in groups.values() if results and results[0].verdict in ("pass", "fail"))
+            yield from (tuple(results) for results in groups.values() if results and _may_count(results[0]))
 
 
 def _kept(easing: Easing, runs: list[PastRun]) -> bool:
@@ -184,7 +195,7 @@ class _Comparing:
         return next((one for one in than if one is not None), None)
 
     def is_weaker(self, result: PastScenario, newest: PastScenario) -> bool:
-        """Whether the runs of a pass tested less than is required. Without git, the build's newest result is the standard."""
+        """Whether the runs of a result tested less than is required. Without git, the build's newest result is the standard."""
         if result.invocation == newest.invocation or _same_settings(result, newest):
             return False
         ran, model = (self.forms.recorded(one.invocation) for one in (result, newest))
