@@ -182,3 +182,36 @@ def test_the_first_override_is_to_be_merged_where_overrides_are_read(tmp_path, m
     pushed()
     imported_run(branch="release/1.0")
     assert "into main" in decision()["items"][0]["remedy"]
+
+
+@pytest.mark.parametrize(("change", "code"), [("relax", "no-objective"), ("delete", "missing")])
+def test_a_hotfix_answers_for_what_its_unlisted_release_branch_added(tmp_path, monkeypatch, change, code):
+    """The hotfix is not merged."""
+    start(tmp_path, monkeypatch)
+    git("checkout", "-qb", "release/1.0")
+    write("b", file="more.yaml")
+    pushed()
+    git("checkout", "-qb", "hotfix")
+    write(*["b"] * (change == "relax"), "c", limit=LAX, file="more.yaml")
+    pushed()
+    imported_run(branch="hotfix")
+    imported_run("--file", "more.yaml", branch="hotfix")
+    assert blocking() == {"b": code}
+
+
+@pytest.mark.parametrize("mistake", [("hold:", "hld:"), ("is_leader", "has_leader")])
+def test_a_mistake_at_the_fork_point_has_a_way_out(tmp_path, monkeypatch, mistake):
+    """The advice names the line to add to the policy."""
+    start(tmp_path, monkeypatch)
+    file = Path("chaos-scenarios.yaml")
+    file.write_text(file.read_text().replace(*mistake))
+    pushed()
+    git("checkout", "-qb", "release/1.0")
+    write("a")
+    build = pushed()
+    imported_run(branch="release/1.0")
+    assert any("add `branches: [main, release/1.0]` to the policy" in one["remedy"] for one in decision()["items"])
+    git("checkout", "-q", "main")
+    Path("chaos-gate.yaml").write_text(Path("chaos-gate.yaml").read_text() + "branches: [main, release/1.0]\n")
+    pushed()
+    assert decision(build)["open"]

@@ -298,3 +298,46 @@ def test_a_failure_under_another_spelling_of_the_commit_blocks(tmp_path, monkeyp
     command("history", "import", "results/bad")
     imported_run()
     assert blocking() == {"a": "failed"}
+
+
+@pytest.mark.parametrize("key", ["scenarios", "objectives", "steps", "version"])
+def test_a_file_with_a_misspelt_key_is_still_a_scenario_file(tmp_path, monkeypatch, key):
+    """It has not the usual name, and the decision says that only the build has the mistake."""
+    start(tmp_path, monkeypatch)
+    git("checkout", "-qb", "feature")
+    write("b", file="more.yaml")
+    Path("more.yaml").write_text(Path("more.yaml").read_text().replace(f"{key}:", f"{key[:-1]}:"))
+    pushed()
+    imported_run(branch="feature")
+    assert decision()["sentence"].startswith("more.yaml of the build cannot be loaded")
+
+
+@pytest.mark.parametrize("policy", ["", "files: [chaos-scenarios.yaml, docs/more.yaml]\n"])
+@pytest.mark.parametrize("again", [("--shard", "2/2"), ()], ids=["the shard", "the whole file"])
+def test_a_lost_shard_of_a_file_outside_git_closes_the_gate(tmp_path, monkeypatch, again, policy):
+    """The folder is ignored, as that of a generated file is."""
+    start(tmp_path, monkeypatch, policy)
+    write("b", "c", file="docs/more.yaml")
+    imported_run()
+    imported_run("--file", "docs/more.yaml", "--shard", "1/2")
+    assert decision()["sentence"].startswith("no result came from shard 2/2 of docs/more.yaml")
+    imported_run("--file", "docs/more.yaml", *again)
+    assert decision()["open"]
+
+
+@pytest.mark.parametrize("way_out", ["renamed", "fork"])
+def test_a_renamed_repository_does_not_lose_its_failures(tmp_path, monkeypatch, way_out):
+    """It has no project name, so its new address starts a second project."""
+    start(tmp_path, monkeypatch)
+    git("config", "remote.origin.url", "https://git.invalid/team/old.git")
+    Path("slow.yaml").write_text(MESH % SLOW)
+    imported_run("--env", "slow.yaml")
+    git("config", "remote.origin.url", "https://git.invalid/team/new.git")
+    imported_run()
+    ended = command("gate", "check", "--subject", "commit=HEAD")
+    assert (ended.code, "MESHKIT_CHAOS_PROJECT to git.invalid/team/old " in ended.err) == (2, True)
+    if way_out == "renamed":
+        monkeypatch.setenv("MESHKIT_CHAOS_PROJECT", "git.invalid/team/old")
+    else:
+        Path("chaos-notify.yaml").write_text("project: fork\n")
+    assert blocking() == ({"a": "failed"} if way_out == "renamed" else {})

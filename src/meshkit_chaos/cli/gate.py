@@ -13,6 +13,7 @@ from msgspec import structs
 
 from meshkit_chaos.campaign.ci_run import ci_run_url
 from meshkit_chaos.cli.app import say
+from meshkit_chaos.cli.former_project import reject_renamed_repository
 from meshkit_chaos.cli.gate_answer import LOG, POLICY_REF, SIGNERS, Gate, keep_decision
 from meshkit_chaos.cli.gate_reading import forms, read_policy
 from meshkit_chaos.cli.gate_writing import override_command, revoke_command
@@ -92,11 +93,15 @@ def check_command(
     Ends with 0 where it is open, with 1 where evidence blocks it, with 2 where required evidence is missing, stale or of
     another subject, or nothing is required, with 4 where there is no policy or a bad one.
     """
+    from meshkit_chaos.history.plain_reading import PlainHistory  # noqa: PLC0415  # start-up time
+
     rules = read_policy(policy, policy_ref)
     gate = Gate(policy_ref=policy_ref, overrides=overrides, overrides_ref=overrides_ref, signers=allowed_signers, log=log)
     file = gate.file()
     subject = subject_of(stated, digests, rules)
     with read_history(history, artifacts=artifacts) as opened:
+        if not isinstance(opened, PlainHistory):  # that is always the first project
+            reject_renamed_repository(history, artifacts=artifacts)
         decision = gate.decide(opened, opened, rules, subject, SystemClock().wall_ns(), file)
         decision = structs.replace(decision, ci_run=ci_run_url(os.environ))
         keep_decision(opened.store, decision)

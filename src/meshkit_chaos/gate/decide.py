@@ -186,6 +186,8 @@ def _requirement(
         about = case(requirement, scenario, evidence, now=now, subject=waiving.subject)
         item = judged(waiving.applied(about, policy), evidence, policy)
         waiving.used |= set(item.overrides)
+        if evidence.files is not None and item.code not in (*GOOD, *EVIDENCE) and about.defined and about.defined.stricter:
+            item = structs.replace(item, remedy=item.remedy + evidence.files.or_list_branch(policy.own_branch or "main"))
         yield item
 
 
@@ -211,14 +213,18 @@ def _whole_policy(policy: Policy, evidence: Evidence, subject: Subject, *, now: 
         yield _of_policy("other-subject", sentence, remedy="test that binary, or leave its --digest out")
     selecting = any(selects(one) for one in policy.requirements if one.mode == "blocking")
     if selecting and evidence.files is not None and (invalid := evidence.files.invalid):
-        sentence = f"{listed(invalid)} of {evidence.files.where} cannot be loaded, so the required scenarios are not known"
+        sentence = f"{listed(invalid)} of {evidence.files.invalid_in} cannot be loaded, so the required scenarios are not known"
         remedy = "fix what `meshkit-chaos lint` reports; or list only your scenario files in the policy, with `files: […]`"
+        remedy += evidence.files.or_list_branch(policy.own_branch or "main")
         yield _of_policy("too-few-scenarios", sentence, remedy=remedy)
     if selecting and evidence.files is not None and (unmatched := evidence.files.unmatched):
         sentence = f"no scenario file matches {listed(unmatched)} in the policy's `files`"
         yield _of_policy(
             "too-few-scenarios", sentence, remedy="correct or remove that entry; paths start at the repository's root"
         )
+    if selecting and evidence.lost_shards:
+        sentence = f"no result came from {listed(evidence.lost_shards)}, and git does not know the scenarios of that file"
+        yield _of_policy("too-few-scenarios", sentence, remedy="run that shard for this subject, and import the results")
     if evidence.held_to_git and evidence.files is not None and (unknown := evidence.files.unknown):
         remedy = "; ".join(filter(None, (f"fetch it and ask again: {unknown.command}", unknown.others)))
         item = _of_policy("too-few-scenarios", f"{unknown.cause}, so its scenarios and limits are not known", remedy=remedy)

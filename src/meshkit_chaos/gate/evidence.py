@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
 from msgspec import Struct, structs
@@ -93,6 +93,8 @@ class Evidence(Struct, frozen=True, kw_only=True):
     """The scenario files that define what is required, if git knows them."""
     stands_for: dict[str, str] = {}
     """For a scenario that the build ran under another id, its id in ``files``."""
+    lost_shards: tuple[str, ...] = ()
+    """Shards of scenario files outside git, such as those of a submodule, that have no result although another shard has."""
     unpinned: dict[str, PastScenario] = {}
     """By scenario, a pass that is stored under a movable name of the commit."""
 
@@ -145,8 +147,22 @@ def gather(
         nights=_nights(reader, asked, names, now=now),
         names=names,
         files=files,
+        lost_shards=_lost_shards(by_commit, files),
         unpinned={one.scenario: one for one in by_name if one.verdict == "pass" and subject.may_be(one)},
     )
+
+
+def _lost_shards(results: Sequence[PastScenario], files: ScenarioFiles | None) -> tuple[str, ...]:
+    """A run without shards may have made up for a lost one. Clusters are for the requirements to demand."""
+    in_git = {one.file for one in files.defined} if files else set()
+    lost = []
+    for file in dict.fromkeys(one.context.file for one in results if one.context.file.removeprefix("./") not in in_git):
+        shards = {one.context.shard for one in results if one.context.file == file}
+        counts = sorted(int(count) for one in shards if (count := one.partition("/")[2]).isdecimal())
+        missing = [[name for number in range(count) if (name := f"{number + 1}/{count}") not in shards] for count in counts]
+        if "" not in shards and missing and all(missing):
+            lost += [f"shard {name} of {file}" for name in missing[0]]
+    return tuple(lost)
 
 
 def tested_branches(evidence: Evidence) -> tuple[str, ...]:

@@ -28,7 +28,8 @@ _SHALLOW: Final = UnknownLimits(
 class LimitSource(Struct, frozen=True, kw_only=True):
     """``ref`` names ``commit``, and ``why`` explains the choice.
 
-    The commit ``additions`` may add scenarios, except those that it inherited from the commit ``fork``.
+    The commit ``additions`` may add scenarios, except those that it inherited from the commit ``fork``. ``base``: the commit
+    of an unlisted release branch on which an unmerged build was made. Its additions come first. ``unlisted`` names that branch.
     ``unknown``: the commit is only a stand-in, because the right one cannot be read.
     """
 
@@ -37,6 +38,8 @@ class LimitSource(Struct, frozen=True, kw_only=True):
     why: str = ""
     additions: str = ""
     fork: str = ""
+    base: str = ""
+    unlisted: str = ""
     unknown: UnknownLimits | None = None
 
 
@@ -62,7 +65,10 @@ def limit_source(policy: Policy, policy_ref: str, *, branch: str, commit: str, f
         why = f"git does not know where {branch} forked"
         return structs.replace(trunk, why=why, unknown=_SHALLOW if _is_shallow(folder) else None)
     why = f"{branch} forked there, and sets no limits of its own unless the policy lists it in `branches`"
-    return LimitSource(ref=trunk.ref, commit=fork, why=why, additions=commit or tip)
+    base = git_text(folder, "merge-base", commit, tip) if commit else ""
+    return LimitSource(
+        ref=trunk.ref, commit=fork, why=why, additions=commit or tip, base="" if base == commit else base, unlisted=branch
+    )
 
 
 def _reviewed(ref: str, tip: str, commit: str, folder: Path) -> LimitSource:

@@ -61,7 +61,8 @@ class ScenarioFiles(Struct, frozen=True, kw_only=True):
     """``where`` names the commit, and ``why`` explains why it counts. ``invalid`` lists the files that do not load.
 
     ``renames``: scenarios of earlier commits that had a ``was``. A second rename replaces it, and the id may never have run.
-    ``unmatched``: entries of the policy's ``files`` that match no scenario file on the policy's own branch.
+    ``unmatched``: entries of the policy's ``files`` that match no scenario file on the policy's own branch. ``invalid_in``:
+    whose files do not load. ``unlisted``: the release branch that is held to its fork point.
     """
 
     where: str
@@ -71,6 +72,15 @@ class ScenarioFiles(Struct, frozen=True, kw_only=True):
     unknown: UnknownLimits | None = None
     renames: tuple[Defined, ...] = ()
     unmatched: tuple[str, ...] = ()
+    invalid_in: str = ""
+    unlisted: str = ""
+
+    def or_list_branch(self, default_branch: str) -> str:
+        """The end of a remedy, because nobody can correct a fork point. Empty for other builds."""
+        if not self.unlisted:
+            return ""
+        branches = f"branches: [{default_branch}, {self.unlisted}]"
+        return f"; or correct the scenario on {self.unlisted}, protect that branch, and add `{branches}` to the policy"
 
     def find(self, scenario: str, *, file: str = "") -> Defined | None:
         """A scenario by its id. If several files have that id, the one in ``file`` is preferred."""

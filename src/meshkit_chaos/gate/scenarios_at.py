@@ -26,8 +26,11 @@ from meshkit_chaos.scenario.model import ScenarioFile
 
 _USUAL_NAME: Final = "chaos-scenarios.yaml"
 _SUFFIXES: Final = (":/*.yaml", ":/*.yml", ":/*.json")
-_KEYS: Final = tuple(re.compile(rb"\b%s[\"']?\s*:" % key) for key in (b"version", b"scenarios", b"objectives", b"steps"))
-"""A file that has all of these keys was meant as a scenario file, even if it does not load."""
+_KEYS: Final = (
+    *(re.compile(rb"\b%s[\"']?\s*:" % key) for key in (b"version", b"scenarios", b"objectives", b"steps")),
+    re.compile(rb"^(indicators|environment)\s*:", re.MULTILINE),
+)
+"""A file that lacks at most one of these keys was meant as a scenario file, even if it does not load."""
 _WAS: Final = "(^|[^[:alnum:]_])was[\"']?[[:space:]]*:"
 _MOST_RENAMES: Final = 20
 """The number of commits that are searched for earlier ids: the newest that added or removed a ``was``."""
@@ -60,7 +63,9 @@ class ScenariosAt:
             return None
         used = ran.environments.get(scenario)
         environment = self._environment(used.path, found.commit) if used is not None else None
-        ref = self._ref if found.commit == self._source("").commit != self._source(branch).commit else self._source(branch).ref
+        source = self._source(branch)
+        refs = {self._source("").commit: self._ref, source.base: source.unlisted, source.commit: source.ref}
+        ref = refs.get(found.commit, source.ref)
         where = f"at {ref}, {found.commit[:12]}"
         return Committed(where=where, scenario=found.scenario, environment=environment)
 
@@ -70,6 +75,7 @@ class ScenariosAt:
     def _files(self, branch: str) -> ScenarioFiles:
         source = self._source(branch)
         defined = self._defined(source.commit)
+        defined += _new(self._defined(source.base), _ids(defined))
         inherited = _ids(self._defined(source.fork)) if source.additions else set()
         defined += _new(self._defined(source.additions), _ids(defined) | inherited)
         if lacking := {name for one in self._policy.requirements for name in named(one)} - _ids(defined):
@@ -83,6 +89,8 @@ class ScenariosAt:
             why=source.why,
             defined=self._with_restores(defined),
             invalid=tuple(invalid),
+            invalid_in=where if None in self._loaded(source.commit).values() else "the build",
+            unlisted=source.unlisted,
             unknown=source.unknown,
             renames=self._renames(source, defined),
             unmatched=self._unmatched(),
@@ -91,7 +99,11 @@ class ScenariosAt:
     def _unmatched(self) -> tuple[str, ...]:
         if not self._policy.files or not (trunk := self._source("").commit):
             return ()
-        names = self._candidates(trunk)
+        top = Path(git_text(self._folder, "rev-parse", "--show-toplevel"))
+        tracked = git_text(top, "ls-files", "-z", "--", *_SUFFIXES).split("\0")
+        globs = (one for one in self._policy.files if not PurePath(one).is_absolute() and "**" not in one)
+        on_disk = {str(path.relative_to(top)) for one in globs for path in top.glob(one)}
+        names = {*self._candidates(trunk), *on_disk.difference(tracked)}  # generated files and submodules are not in git
         return tuple(pattern for pattern in self._policy.files if not any(_matches(name, (pattern,)) for name in names))
 
     def _renames(self, source: LimitSource, defined: Iterable[Defined]) -> tuple[Defined, ...]:
@@ -157,12 +169,14 @@ class ScenariosAt:
         loaded = {}
         for name in self._candidates(commit):
             data, path = run_git(self._folder, "cat-file", "blob", f"{commit}:{name}").stdout, os.path.relpath(top / name)
-            if PurePath(name).name == _USUAL_NAME or all(key.search(data) for key in _KEYS):
+            if PurePath(name).name == _USUAL_NAME or sum(not key.search(data) for key in _KEYS) <= 1:
                 loaded[path] = load_scenarios(data, path=path).value
         return loaded
 
     def _candidates(self, commit: str) -> list[str]:
-        found = git_text(self._folder, "grep", "--full-name", "-lzFw", "-e", "objectives", commit, "--", *_SUFFIXES)
+        found = git_text(
+            self._folder, "grep", "--full-name", "-lzFw", "-e", "objectives", "-e", "scenarios", commit, "--", *_SUFFIXES
+        )
         usual = git_text(self._folder, "ls-tree", "--full-name", "--name-only", "-z", commit, "--", _USUAL_NAME)
         names = dict.fromkeys(name.removeprefix(f"{commit}:") for name in f"{usual}\0{found}".split("\0") if name)
         patterns = self._policy.files or ("*",)

@@ -99,7 +99,8 @@ def existing_area(project: Project, registered: Sequence[Project], *, where: str
     known = ", ".join(dict.fromkeys(str(one) for one in entries))
     raise UnknownProject(
         f"the history in {where} has no project {project}; its projects are {known}",
-        hint=f"import a result first, run `history rebuild` after a restore, or set {PROJECT_VARIABLE} to one of those",
+        hint=f"after a rename, set {PROJECT_VARIABLE} to one of those; after a restore, run `history rebuild`; "
+        "for a new project, import a result first",
     )
 
 
