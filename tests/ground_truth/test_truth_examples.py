@@ -264,3 +264,12 @@ def test_a_good_stretch_during_a_slow_start_is_no_recovery(bad_once_ready: int, 
     example = case(steps, within("recover", 2, settle=0.6, **FLAPS), *outages, boot_time=3, source=source)
     found = run_case(example, plan_of(example)).verdict
     assert (found["verdict"], "was ready only after" in str(found)) == (verdict, verdict == "pass")
+
+
+@pytest.mark.parametrize("source", ["probe", "scrape", "prometheus"])
+@pytest.mark.parametrize(("tolerate", "verdict"), [(10, "pass"), (3, "fail")])
+def test_an_outage_that_covers_the_whole_phase_is_judged_by_its_length(tolerate: int, verdict: str, source: Any) -> None:
+    """It lasts 5 s, and the hold 2 s."""
+    example = case([fault("stop", hold=2)], {**STAY, "tolerate": tolerate}, outage(0, 0, 5), stop_time=1, source=source)
+    found = run_case(example, plan_of(example)).verdict
+    assert (found["verdict"], "went beyond hold" in str(found)) == (verdict, verdict == "fail")

@@ -134,3 +134,16 @@ def test_a_target_that_is_gone_does_not_age_a_rule():
     rule = series("job:broken", times, [float(is_broken(at)) for at in times], job="mesh")
     record = record_with(indicator, rule, scraped=lambda member, at: member != "m1" or at < HELD.hit)
     assert max(one.start for one in series_of(record, indicator) if one.state == "bad") > BROKEN[1] - 2 * SECOND
+
+
+@pytest.mark.parametrize(
+    ("every", "tolerate", "verdict"),
+    [(1, None, "pass"), (2, None, "pass"), (5, None, "inconclusive"), (8, 3, "inconclusive"), (5, 6, "pass")],
+)
+def test_stay_does_not_pass_on_a_rule_that_could_miss_an_outage(every, tolerate, verdict):
+    """Every evaluation is good."""
+    indicator = Indicator(name="i", query="job:healthy", band=Band.parse("== 1"))
+    stay = next(one for one in objectives_of(HELD) if one.form == "stay")
+    stay = structs.replace(stay, tolerate=tolerate and Duration(tolerate * SECOND))
+    record = record_with(indicator, series("job:healthy", range(850 * MS, HELD.ended, every * SECOND), job="mesh"))
+    assert judge_objective(record, stay, SimpleNamespace(indicators=(indicator,), objectives=(stay,))).verdict == verdict

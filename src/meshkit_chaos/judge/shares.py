@@ -20,6 +20,7 @@ from typing import NamedTuple
 from msgspec import structs
 
 from meshkit_chaos.indicators import IndicatorPoint
+from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.record import PhaseSpan, Record, fault_windows
 from meshkit_chaos.judge.estimator import LONGEST_SPAN_ROUNDS
 from meshkit_chaos.judge.indicators import bad_values, every_of, judged_as, near_names
@@ -119,16 +120,26 @@ def _judge_over(spans: Sequence[PhaseSpan], record: Record, objective: Objective
     share = _share(cells, outages, spans, tolerance=tolerance, allowed=objective.allowed.value, acts=_acts(record))
     good = any(_is_of(point, span, kind) for point in points if point.state == "good" for span in spans)
     within = [point for point in points if any(point.end >= span.start and point.start <= span.end for span in spans)]
-    return _told(
-        record,
-        objective,
-        indicator,
-        verdict=verdict_of(share, any_good=good),
-        share=share,
-        forgiven=_forgiven(outages, spans, tolerance=tolerance),
-        points=within,
-        spans=spans,
+    forgiven = _forgiven(outages, spans, tolerance=tolerance)
+    verdict = verdict_of(share, any_good=good or forgiven[1] > 0)  # a tolerated outage was seen to end
+    judged = _told(record, objective, indicator, verdict=verdict, share=share, forgiven=forgiven, points=within, spans=spans)
+    return _unless_too_old(judged, record, objective, within, tolerance) if verdict == "pass" and kind == "state" else judged
+
+
+def _unless_too_old(
+    passed: Finding, record: Record, objective: Objective, points: Sequence[IndicatorPoint], tolerance: Tolerance
+) -> Finding:
+    """Rounds repeat the value of a slow recording rule or job, so an outage can hide although none of them is missing."""
+    age = max((point.tick - point.start for point in points if point.state == "good"), default=0)
+    usual = _TOLERATED_ROUNDS * tolerance.every
+    if record.first(ev.SourceDescribed) is None or age <= max(tolerance.given or 0, usual) + usual:
+        return passed
+    sentence = (
+        f"it is not known whether {passed.indicator} stayed good during {objective.during}: "
+        f"its values were up to {say(age)} old, so an outage of that length could go unseen"
     )
+    hint = "it reads a recording rule or a job that is slower than `every`: query the members' own series, or raise `tolerate`"
+    return structs.replace(passed, verdict="inconclusive", sentence=sentence, hint=hint)
 
 
 def _acts(record: Record) -> list[int]:
@@ -379,6 +390,8 @@ def _told(
         bad, allowed = _shares_told(share, forgiven, during=f"{say(share.observed)} during {during}")
         unknown = f", unknown for {say(share.unknown)}" if share.unknown else ""
         longest = f", longest stretch {say(share.longest)}" if indicator.kind == "state" else ""
+        if longest and objective.tolerate is not None and 0 < share.longest <= objective.tolerate.ns:
+            longest = f", as part of a longer outage that went beyond {during}"
         sentence = {
             "pass": f"{name} stayed good: {bad} {allowed}{unknown}",
             "fail": f"{name} did not stay good: {bad} {allowed}{longest}",
