@@ -273,3 +273,29 @@ def test_an_outage_that_covers_the_whole_phase_is_judged_by_its_length(tolerate:
     example = case([fault("stop", hold=2)], {**STAY, "tolerate": tolerate}, outage(0, 0, 5), stop_time=1, source=source)
     found = run_case(example, plan_of(example)).verdict
     assert (found["verdict"], "went beyond hold" in str(found)) == (verdict, verdict == "fail")
+
+
+OVERLAP = [fault("kill"), {"wait": 2}, fault("kill", "b", "node-2", hold=8)]
+DELAYED = {
+    "a longer hold dilutes a share": ([fault("kill", hold=6)], {**STAY, "tolerate": 0, "allowed": 0.45}, 4.5, 5.2, "fail"),
+    "a longer hold prolongs an outage": ([fault("kill", hold=3)], {**STAY, "tolerate": 6.5}, 0, 2, "pass"),
+    "faults no longer overlap": (OVERLAP, within("converge", 5.7), 4.5, 1, "fail"),
+}
+
+
+@pytest.mark.parametrize("source", ["probe", "scrape", "prometheus"])
+@pytest.mark.parametrize("name", DELAYED)
+def test_a_stall_that_delays_a_step_decides_nothing(name: str, source: Any) -> None:
+    """The measurements are right, but of another experiment."""
+    steps, objective, length, stalled_at, planned = DELAYED[name]
+    outages = [outage(0, 0, length), outage(1, 0, length)] if length else []
+    example = case(steps, objective, *outages, source=source, need="majority" if length else "all")
+    stalled = replace(example, troubles=stall(stalled_at, 7))
+    assert [run_case(one, plan_of(one)).verdict["verdict"] for one in (example, stalled)] == [planned, "inconclusive"]
+
+
+@pytest.mark.parametrize("source", ["probe", "scrape", "prometheus"])
+def test_a_failure_from_before_a_delayed_undo_stands(source: Any) -> None:
+    """The limit was over when the stall began."""
+    example = case([fault("kill", hold=6)], within("converge", 2), outage(0, 0, 4), source=source, troubles=stall(5, 4))
+    assert run_case(example, plan_of(example)).verdict["verdict"] == "fail"

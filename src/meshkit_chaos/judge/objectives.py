@@ -7,6 +7,7 @@ everything that cannot be known.
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import replace
 from functools import partial
 
 from msgspec import structs
@@ -20,7 +21,7 @@ from meshkit_chaos.judge.indicators import every_of, near_names
 from meshkit_chaos.judge.observation import observation_end, observed, watched_until
 from meshkit_chaos.judge.phrases import say
 from meshkit_chaos.judge.shares import judge_share
-from meshkit_chaos.judge.slow_runner import shortened_gap
+from meshkit_chaos.judge.slow_runner import delayed_step, shortened_gap
 from meshkit_chaos.judge.times import finding, judge_time
 from meshkit_chaos.judge.verdict import Finding, VerdictName
 from meshkit_chaos.scenario.model import Scenario
@@ -42,9 +43,16 @@ def judge_objective(record: Record, objective: Objective, scenario: Scenario) ->
         return judge_time(seen, objective, indicator, scenario.objectives)
 
     found = unless_handed_over(record, indicator, judged(record), judged)
-    if found.verdict == "inconclusive" or not (delayed := shortened_gap(record)):
+    if found.verdict == "inconclusive":
         return found
-    reason = f"a stalled runner undid {delayed} late, so the system had less time than planned before the next injection"
+    if delayed := shortened_gap(record):
+        reason = f"a stalled runner undid {delayed} late, so the system had less time than planned before the next injection"
+    elif changed := delayed_step(record):
+        if found.verdict == "fail" and judged(replace(record, clouded=(*record.clouded, changed))).verdict == "fail":
+            return found  # it had failed before the stall
+        reason = f"{changed.reason}, so the run was not the planned one"
+    else:
+        return found
     hint = "run it again on a less busy machine"
     return structs.replace(found, verdict="inconclusive", sentence=f"{found.sentence}; but {reason}", hint=hint)
 

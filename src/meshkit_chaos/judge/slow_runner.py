@@ -8,12 +8,14 @@ from typing import Final
 
 from meshkit_chaos.indicators import probes_of
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.record import Record, fault_windows
+from meshkit_chaos.journal.record import Clouded, Record, fault_windows
 from meshkit_chaos.judge.phrases import counted, listed, say
 from meshkit_chaos.scenario.model import ParallelStep, RepeatStep, Step
 
 _SOON_NS: Final = 500 * 10**6
 """An undo that begins this soon after a stall was waiting for it. A stall is also noticed a little late."""
+_CHANGES_THE_PLAN_NS: Final = 10**9
+"""Shorter stalls are common on CI runners, and within what a step's timing varies anyway."""
 _MISSED: Final = 1.5
 
 
@@ -40,6 +42,23 @@ def undo_delay(record: Record, since: int, until: int) -> int:
         for entry, event in record.of(ev.RunnerStalled)
         if any(begun and done and begun - _SOON_NS <= entry.t and event.since <= done + _SOON_NS // 5 for begun, done in undos)
     )
+
+
+def delayed_step(record: Record) -> Clouded | None:
+    """The rest of the run from the first long stall that delayed an undo or a later injection."""
+    windows = sorted(fault_windows(record), key=lambda window: window.intended)
+    steps = [(f"the injection of {one.node}", one.intended - _SOON_NS, one.intended) for one in windows[1:]]
+    for one in windows:
+        if not one.restarts and one.revert_intended is not None:
+            steps.append((f"the undo of {one.node}", one.intended, one.injected or one.intended))  # its hold began late
+            steps.append((f"the undo of {one.node}", one.revert_intended - _SOON_NS, one.undone or one.revert_intended))
+    for entry, stall in record.of(ev.RunnerStalled):
+        length, start = entry.t - stall.since, stall.since - ev.STALL_CHECK_NS
+        step = next((name for name, since, until in steps if start < until and since < entry.t), "")
+        if step and length >= _CHANGES_THE_PLAN_NS:
+            reason = f"the runner was stalled for {say(length)}, which delayed {step}"
+            return Clouded(start=start, end=record.entries[-1].t, reason=reason)
+    return None
 
 
 def shortened_gap(record: Record) -> str:

@@ -148,7 +148,9 @@ class Sight:
         lag = self._lag if self._followers[indicator].source == SCRAPE else NO_LAG
         with suppress(TimeoutError):
             async with asyncio.timeout((within + lag).seconds):
-                while self._met(indicator, state, after=after) is None:
+                checked = 0
+                while self._met(indicator, state, after=after, skip=checked) is None:
+                    checked = len(self.points[indicator])
                     await self._changed.wait()
         met = self._met(indicator, state, after=after)
         if met is None and lag != NO_LAG:  # a slow server tells later of what was in time
@@ -158,9 +160,9 @@ class Sight:
             return False, f"{indicator} was not {state} within {within}: {self.last(indicator).detail}"
         return True, reading_of(self._indicators[indicator], met).detail
 
-    def _met(self, indicator: str, state: str, *, after: int, by: int | None = None) -> IndicatorPoint | None:
+    def _met(self, indicator: str, state: str, *, after: int, by: int | None = None, skip: int = 0) -> IndicatorPoint | None:
         """The first such point that began at or after an instant. Several may come at once: none is passed over."""
-        points = self.points[indicator]
+        points = self.points[indicator][skip:]
         later = takewhile(lambda point: point.end >= after, reversed(points))
         found = [point for point in later if point.state == state and point.start >= after and (by is None or point.tick <= by)]
         return found[-1] if found else None
@@ -171,8 +173,8 @@ class Sight:
             await self._changed.wait()
 
     def _has_settled(self, points: Sequence[IndicatorPoint], after: int) -> bool:
-        good = list(takewhile(lambda point: point.state == "good", reversed(points)))
-        return bool(good) and good[0].start >= after and good[0].end - good[-1].end >= self._settle
+        good = takewhile(lambda point: point.state == "good", reversed(points))
+        return any(points[-1].end - point.end >= self._settle for point in good) and points[-1].start >= after
 
     async def unsteady(self, indicators: Sequence[str], *, since: int, within: Duration) -> bool:
         """Wait for a round since an instant in which one of them was not good; whether there was one in time."""
