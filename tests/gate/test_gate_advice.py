@@ -233,22 +233,39 @@ def test_a_failed_night_follows_renames_without_a_run(tmp_path, monkeypatch, ren
 
 
 @pytest.mark.parametrize(
-    ("label", "branch", "counts"),
-    [
-        ("tag=v1", "main", True),
-        ("tag=v1", "release/1.1", True),
-        ("branch=release/1.0", "release/1.1", True),
-        ("branch=feature", "main", False),
-    ],
+    ("label", "branch"),
+    [("tag=v1", "main"), ("tag=v1", "release/1.1"), ("branch=release/1.0", "release/1.1"), ("branch=feature", "main")],
 )
-def test_a_failed_night_of_an_ancestor_counts(tmp_path, monkeypatch, label, branch, counts):
-    """Unless it ran for a branch that anybody can push to."""
+def test_a_failed_night_of_an_ancestor_counts(tmp_path, monkeypatch, label, branch):
+    """However its run was labelled."""
     start(tmp_path, monkeypatch, NO_FAILED_NIGHT)
     failed_night(label)
     git("checkout", "-qB", branch)
     pushed()
     imported_run(branch=branch)
-    assert blocking() == ({"a": "failed"} if counts else {})
+    assert decision()["sentence"].startswith("a failed in recent nights")
+
+
+@pytest.mark.parametrize("spelt", ["origin/main", "refs/heads/main", "refs/remotes/origin/main", "HEAD"])
+def test_all_spellings_of_a_branch_are_one(tmp_path, monkeypatch, spelt):
+    """Routes and nights compare the stored name."""
+    start(tmp_path, monkeypatch)
+    imported_run(branch=spelt)
+    assert decision()["items"][0]["last_good"]["subject"]["branch"] == "main"
+
+
+def test_a_spread_that_main_shortened_can_show_that_a_defect_is_gone(tmp_path, monkeypatch):
+    """No option can widen the window of the file."""
+    start(tmp_path, monkeypatch)
+    write("a", more="    spread: 10s\n")
+    pushed()
+    failed_night("branch=main")
+    write("a", more="    spread: 8s\n")
+    pushed()
+    imported_run()
+    command(*shlex.split(decision()["items"][0]["commands"][0])[1:], "--out", "results/again")
+    command("history", "import", "results/again")
+    assert decision()["open"]
 
 
 def test_each_cluster_must_pass_each_file_of_one_id(tmp_path, monkeypatch):

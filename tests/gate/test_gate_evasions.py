@@ -303,3 +303,10 @@ def test_an_empty_digest_is_none(digest: str) -> None:
     blank = result("pass", runs=(one_run("pass", binaries={"node-1": digest}),))
     for subject in (Subject(members={"node-1": digest}), Subject(digests=(digest,))):
         assert not decided(history(blank), rules, subject=subject).open
+
+
+@pytest.mark.parametrize("verdict", ["pass", "inconclusive", "invalid"])
+def test_a_result_from_the_future_must_be_set_aside(verdict):
+    """It stays the newest, so another run would not help."""
+    (item,) = decided(history(result(verdict, hours=-3), result("pass", hours=1))).items
+    assert (item.code, item.commands[0].split()[1:3]) == ("stale", ["history", "invalidate"])

@@ -215,3 +215,31 @@ def test_a_mistake_at_the_fork_point_has_a_way_out(tmp_path, monkeypatch, mistak
     Path("chaos-gate.yaml").write_text(Path("chaos-gate.yaml").read_text() + "branches: [main, release/1.0]\n")
     pushed()
     assert decision(build)["open"]
+
+
+@pytest.mark.parametrize(("policy", "opens"), [(LISTED, False), ("", True), ("branches: [main]\n", True)])
+def test_a_single_branch_clone_cannot_rule_out_a_revocation(tmp_path, monkeypatch, policy, opens):
+    """That matters only if the policy lists another branch."""
+    start(tmp_path, monkeypatch, policy)
+    Path("mesh.yaml").write_text(MESH % SLOW)
+    build = pushed()
+    git("remote", "add", "-t", "main", "origin", "https://git.invalid/team/mesh.git")
+    imported_run()
+    command("gate", "override", "a", "converge-one-leader", "--within", "9s", f"--subject=commit={build}", *PEOPLE)
+    pushed()
+    assert decision(build)["open"] is opens
+    git("remote", "set-branches", "origin", "*")
+    assert decision(build)["open"]
+
+
+def test_a_new_requirement_names_the_way_out_for_an_unlisted_branch(tmp_path, monkeypatch):
+    """Its fork point cannot get the tag."""
+    start(tmp_path, monkeypatch)
+    git("checkout", "-qb", "release/1.0")
+    build = pushed()
+    imported_run(branch="release/1.0")
+    git("checkout", "-q", "main")
+    Path("chaos-gate.yaml").write_text(Path("chaos-gate.yaml").read_text().replace('scenarios: ["*"]', "tags: [release]"))
+    write("a", more="    tags: [release]\n")
+    pushed()
+    assert "add `branches: [main, release/1.0]` to the policy" in decision(build)["items"][0]["remedy"]

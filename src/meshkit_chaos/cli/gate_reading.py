@@ -68,7 +68,7 @@ def judged_file(file: Overrides, place: Path, ref: str, policy: Policy, past: Se
     from msgspec import structs  # noqa: PLC0415  # start-up time
 
     from meshkit_chaos.gate.load import read_overrides  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.gate.reviewed import place_of  # noqa: PLC0415  # starts git
+    from meshkit_chaos.gate.reviewed import hides_revocations, place_of  # noqa: PLC0415  # starts git
 
     found = place_of(ref, file.commit, place, policy=policy)
     if not file.entries:
@@ -78,6 +78,7 @@ def judged_file(file: Overrides, place: Path, ref: str, policy: Policy, past: Se
     return structs.replace(
         counted(file, place, (file.commit,), past, policy.reviews),
         revoked=_revoked_elsewhere(file, place, policy) | file.revoked,
+        partial_clone=hides_revocations(place.parent, policy),
         branch=found.branch,
         instead="" if found.beneath else found.instead,
         reviewed=frozenset(one.digest for one in standing.entries) if standing else frozenset() if found.beneath else None,

@@ -180,7 +180,8 @@ def _requirement(
         sentence = f"{counted(found, 'scenario')} found; at least {requirement.at_least} required"
         remedy = "import the results that are missing, or correct the policy"
         if evidence.files is not None and evidence.files.defined:
-            remedy = f"add the scenarios to {evidence.files.where}, or correct the policy"
+            remedy = f"add the scenarios to {evidence.files.unlisted or evidence.files.where}, or correct the policy"
+            remedy += evidence.files.or_list_branch(policy.own_branch or "main")
         yield _about(requirement, "too-few-scenarios", sentence, remedy=remedy)
     for scenario in asked.scenarios:
         about = case(requirement, scenario, evidence, now=now, subject=waiving.subject)
@@ -321,6 +322,8 @@ def _named(item: Item) -> str:
         return item.sentence
     if item.simulated and item.code == "other-class":
         return f"{item.scenario} ran only on a simulated mesh"
+    if item.code == "failed" and item.verdict == "pass":
+        return f"{item.scenario} failed in recent nights"
     if item.eased and item.code == "no-objective":
         return f"{item.scenario} demands less than it should"
     return f"{item.scenario} {_WORDS.get(item.code, item.code)}"

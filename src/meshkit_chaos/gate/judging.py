@@ -124,6 +124,7 @@ def _absent(about: RequiredScenario) -> Item | None:
         if about.subject.digests or about.subject.members:
             remedy = f"deploy the binaries that are to be released, {_AGAIN}"
             remedy = f"give a --digest for every member; or {remedy}" if about.subject.members else remedy
+            remedy += "; for a launcher script, give the --digest of the program that it starts"
             sentence = f"the newest result is of other binaries or another build ({words}), from {minute(last.at)}"
             if deployed := dict.fromkeys(digest[:12] for run in last.runs for digest in run.binaries.values()):
                 sentence += f"; it deployed {listed(deployed)}"
@@ -226,6 +227,8 @@ def _undecided(about: RequiredScenario) -> Item | None:
     result = about.newest
     if result is None or good(about, result):
         return None
+    if result.runs and result.at > about.now + SLACK.ns:
+        return _from_the_future(about, result)
     if not result.runs:
         code: Code = "not-run" if result.verdict == "not-run" else "missing"
         sentence = result.sentence or "it left no result"

@@ -45,13 +45,12 @@ def _would_pass(night: PastScenario, today: Mapping[str, int]) -> bool:
     return night.verdict == "fail" and bool(met) and all(met)
 
 
-def passed_since(own: Sequence[PastScenario], nights: Sequence[PastScenario]) -> int:
+def passed_since(own: Sequence[PastScenario], nights: Sequence[PastScenario], least: int) -> int:
     """How many strikes passed in a row: of the build itself, or of all builds since the last failure. All newest first.
 
-    A strike right after the baseline, at a moment that somebody chose, or in a shorter window than that of the failure says
+    A strike right after the baseline, at a moment that somebody chose, or in a window shorter than ``least`` (ns) says
     nothing of it.
     """
-    least = failed_window(nights)
     since = takewhile(lambda one: one.verdict != "fail", spread(nights))
     return max(_passed(own, least), _passed(since, least))
 

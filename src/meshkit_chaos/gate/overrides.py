@@ -98,6 +98,8 @@ class Overrides(Struct, frozen=True, kw_only=True):
     instead: str = ""
     reviewed: frozenset[str] | None = None
     revoked: dict[str, str] = {}
+    partial_clone: bool = False
+    """The clone does not fetch every branch that could hold a revocation."""
     seen: tuple[Written, ...] = ()
 
     def approved(self, entry: Override) -> bool:

@@ -60,6 +60,14 @@ def _beneath(commit: str, file: Path, protects: Callable[[str], bool]) -> Iterat
                 yield tip
 
 
+def hides_revocations(folder: Path, policy: Policy) -> bool:
+    """Whether the policy lists further branches, and this clone was made to fetch only some, as with ``--single-branch``."""
+    fetched = git_text(folder, "config", "--get-all", "remote.origin.fetch").split()
+    sources = {one.lstrip("+").partition(":")[0].removeprefix(_HEADS) for one in fetched}
+    others = set(policy.branches).difference(policy.default_branches, sources)
+    return bool(fetched and others) and sources.isdisjoint(("*", "refs/*"))
+
+
 def revoking_states(file: Path, policy: Policy) -> Iterator[bytes]:
     """Each version of the file that may hold a revocation, on the branches that may grant overrides or in their past."""
     listed = git_text(file.parent, "for-each-ref", "--format=%(objectname) %(refname)", _HEADS, _REMOTES).splitlines()

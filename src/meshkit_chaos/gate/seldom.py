@@ -61,10 +61,12 @@ def _least_mended(about: RequiredScenario, policy: Policy, limit: Failures) -> t
     """The fewest strikes that passed since a failure, its window, and its cluster if that has to pass by itself."""
     counting, since = _counting(about, policy), first_of(limit, now=about.now)
     failing = {cluster_of(one) for one in counting if one.verdict == "fail" and one.at >= since}
+    required = about.defined.scenario.spread.ns if about.defined is not None else 0  # `--spread` cannot widen it
     found = []
     for cluster in (*sorted(failing.intersection(about.requirement.clusters)), ""):
         own, every = ([one for one in results if cluster in ("", cluster_of(one))] for results in (about.own, counting))
-        found.append((passed_since(about.in_full(own), about.in_full(every)), failed_window(every), cluster))
+        window = min(failed_window(every), required) if required else failed_window(every)
+        found.append((passed_since(about.in_full(own), about.in_full(every), window), window, cluster))
     return min(found, key=lambda one: one[0])
 
 
@@ -105,7 +107,7 @@ def _counting(about: RequiredScenario, policy: Policy) -> Sequence[PastScenario]
 
     def counts(one: PastScenario) -> bool:
         branch = one.subject.get("branch", "")
-        if one.verdict == "fail" and one.subject.get("commit") in about.subject.ancestors and _of_a_release(one, policy):
+        if one.verdict == "fail" and one.subject.get("commit") in about.subject.ancestors:
             return True
         if not alone:
             return branch in ("", own) or policy.protects(branch)
@@ -115,12 +117,6 @@ def _counting(about: RequiredScenario, policy: Policy) -> Sequence[PastScenario]
 
     counting = list(filter(counts, about.nights))
     return counting if about.requirement.failures is not None else spread(by_todays_limits(counting, about.own))
-
-
-def _of_a_release(result: PastScenario, policy: Policy) -> bool:
-    """Whether it ran for a tag or a release branch. The default branch's nights are inherited by their date."""
-    branch = result.subject.get("branch", "")
-    return policy.protects(branch) and branch not in policy.default_branches if branch else "tag" in result.subject
 
 
 def seldom_accepted(item: Item, about: RequiredScenario) -> Item:

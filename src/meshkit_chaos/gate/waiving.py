@@ -49,6 +49,9 @@ def _misread(entry: Override, file: Overrides, subject: Subject) -> RefusedOverr
         return RefusedOverride("unprotected", f"it was read from {where}; {hint}")
     if not file.protected:
         return RefusedOverride("unprotected", "it was not read from a protected branch; give --overrides-ref")
+    if file.partial_clone:
+        fetch = "git remote set-branches origin '*' && git fetch origin"
+        return RefusedOverride("unprotected", f"it may be revoked on a branch that this clone does not fetch; run: {fetch}")
     return None
 
 
