@@ -36,6 +36,7 @@ FOUND_A_BUG = {
     "a stall that hides the end of a relapse": case_of(11906, close_calls=False),
     "a relay that hangs in front of a slow member": case_of(6525, close_calls=False),
     "old errors of a member that resumes": replace(case_of(14570, close_calls=False), counter="errors"),
+    "a stall that makes two faults begin together": case_of(9288),
 }
 
 
