@@ -27,8 +27,8 @@ def nights(signs: str, *, clusters: int = 3, strikes: int = 1, name: str = "eu-{
 
     def one(night: int, cluster: int) -> PastScenario:
         verdict: VerdictName = "fail" if signs[night] == "x" and not cluster else "pass"
-        struck = {"prefix": f"N{night}C{cluster}x", "moment": SECOND, "spread": 10 * SECOND}
-        runs = tuple(one_run(verdict, number, **struck) for number in range(1 if cluster else strikes))
+        struck = {"prefix": f"N{night}C{cluster}x", "spread": 10 * SECOND}
+        runs = tuple(one_run(verdict, number, moment=SECOND + number, **struck) for number in range(1 if cluster else strikes))
         subject = {"commit": COMMITS[night], "branch": "main", "cluster": name.format(night=night, cluster=cluster)}
         return result(verdict, hours=50 - 24 * night - cluster / 1000, runs=runs, subject=subject)
 

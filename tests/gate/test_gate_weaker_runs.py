@@ -120,3 +120,45 @@ def test_an_inconclusive_result_is_held_to_the_limits_too(tmp_path, monkeypatch)
     assert command("run", "--out", "results/0", "--subject", "commit=HEAD", "--subject", "branch=main").code == 2
     command("history", "import", "results/0")
     assert blocking() == {"a": "no-objective"}
+
+
+def two_meshes(tmp_path, monkeypatch, takes, more=""):
+    """The id ``a`` is in two files, and ``big.yaml`` is the environment of ``other.yaml``."""
+    start(tmp_path, monkeypatch)
+    write("a", more=more)
+    Path("big.yaml").write_text(MESH % takes)
+    Path("other.yaml").write_text(SCENARIOS.read_text().replace("mesh.yaml", "big.yaml"))
+    return pushed()
+
+
+def test_strikes_of_another_file_do_not_show_that_a_defect_is_gone(tmp_path, monkeypatch):
+    """The advice names the file that failed."""
+    two_meshes(tmp_path, monkeypatch, SLOW, SPREAD)
+    imported_run("--file", "other.yaml")
+    Path("big.yaml").write_text(MESH % FAST)
+    build = pushed()
+    imported_run("--file", "other.yaml")
+    imported_run("--repeat", "11")
+    assert "--file other.yaml" in decision()["items"][0]["commands"][0]
+    follow_advice(build)
+    assert decision()["open"]
+
+
+@pytest.mark.parametrize("environment", ["mesh.yaml", "./mesh.yaml"])
+def test_a_run_in_the_environment_of_another_file_does_not_count(tmp_path, monkeypatch, environment):
+    """The second mesh never ran."""
+    two_meshes(tmp_path, monkeypatch, SLOW)
+    imported_run()
+    imported_run("--file", "other.yaml", "--env", environment)
+    assert blocking() == {"a": "missing"}
+
+
+def test_the_advice_for_a_cluster_without_a_nightly_names_the_file(tmp_path, monkeypatch):
+    """Only the other cluster has ever run."""
+    start(tmp_path, monkeypatch, 'nightly: {cron: "0 2 * * *", clusters: [eu, us]}\n')
+    SCENARIOS.unlink()
+    write("a", file="chaos/all.yaml")
+    pushed()
+    imported_run("--file", "chaos/all.yaml", "--subject", "cluster=us", "--subject", "trigger=nightly")
+    (line,) = next(one["commands"] for one in decision()["items"] if one["code"] == "nightly-missing")
+    assert ("--file chaos/all.yaml" in line, "cluster=eu" in line) == (True, True)

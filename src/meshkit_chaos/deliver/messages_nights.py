@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
-from itertools import pairwise
 
 from meshkit_chaos.clock import minute
 from meshkit_chaos.deliver.cause import Cause
@@ -60,8 +59,9 @@ class NightResults:
         arrived: dict[tuple[str, str, str, int], set[str]] = {}
         for one in self.results:
             if (parts := one.context.shard.partition("/")[2]).isdecimal():
-                environment = dict(pairwise(one.context.options)).get("--env", "")
-                arrived.setdefault((cluster_of(one), one.context.file, environment, int(parts)), set()).add(one.context.shard)
+                arrived.setdefault((cluster_of(one), one.context.file, one.context.environment, int(parts)), set()).add(
+                    one.context.shard
+                )
         expected = ((f"{number}/{key[-1]}", shards) for key, shards in arrived.items() for number in range(1, key[-1] + 1))
         return tuple(dict.fromkeys(shard for shard, shards in expected if shard not in shards))
 

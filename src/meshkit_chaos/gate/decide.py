@@ -277,8 +277,9 @@ def _missing_nightly(policy: Policy, nightly: Nightly, evidence: Evidence) -> It
 
 def _nightly_context(evidence: Evidence, stated: Mapping[str, str]) -> RunContext:
     """How the build was run in the cluster whose nightly is missing."""
-    results = (one for held in (evidence.tested, evidence.trail) for ones in held.values() for one in ones)
-    return next((one.context for one in results if stated.get("cluster") in (None, cluster_of(one))), RunContext())
+    results = [one for held in (evidence.tested, evidence.trail) for ones in held.values() for one in ones]
+    file_only = RunContext().with_file(results[0].context.file) if results else RunContext()
+    return next((one.context for one in results if stated.get("cluster") in (None, cluster_of(one))), file_only)
 
 
 def _sentence(items: list[Item], blocking: list[Item]) -> str:

@@ -288,7 +288,8 @@ def _other_file(about: RequiredScenario) -> Item | None:
     ran = [(one, context) for one in about.variants for context in contexts if one.file == context.file.removeprefix("./")]
 
     def covered(wanted: Defined) -> bool:
-        alike = (one for one, context in ran if one.environment == wanted.environment or "--env" in context.options)
+        others = {one.environment for one in about.variants} - {wanted.environment}
+        alike = (one for one, context in ran if (context.environment or one.environment) not in others)
         return any(not easings(wanted.scenario, one.scenario) for one in alike)
 
     files = [one.file for one in about.variants]

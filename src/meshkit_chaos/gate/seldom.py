@@ -15,6 +15,7 @@ from meshkit_chaos.gate.nights import first_of, nights
 from meshkit_chaos.gate.overrides import Override
 from meshkit_chaos.gate.policy import Failures, Policy
 from meshkit_chaos.gate.remedies import moments_command, nights_command
+from meshkit_chaos.gate.selecting import by_file
 from meshkit_chaos.gate.waiving import RefusedOverride, accepts_nights, missed
 from meshkit_chaos.history.clusters import cluster_of
 from meshkit_chaos.history.model import PastScenario
@@ -37,12 +38,13 @@ def too_often(about: RequiredScenario, policy: Policy) -> Item | None:
     remedy = "find out why it fails, and wait until it does so no more"
     commands: list[str] = []
     if about.requirement.failures is None:
-        passed, window, cluster = _least_mended(about, policy, limit)
+        weakest = ((_least_mended(one, policy, limit), one) for one in _by_failing_file(about, failed))
+        (passed, window, cluster), where_failed = min(weakest, key=lambda one: one[0][0])
         if passed >= STRIKES:
             return None
         where = f" in {cluster}" if cluster else ""
         allowed = f"{counted(passed, 'strike')} passed since{where}, and {STRIKES} would show that it was mended"
-        command = moments_command(about, STRIKES, window, cluster=cluster)
+        command = moments_command(where_failed, STRIKES, window, cluster=cluster)
         commands.append(command)
         remedy = (
             f"if it was, strike this build at more moments: start chaos-on-demand with {STRIKES} repeats that are kept; "
@@ -55,6 +57,16 @@ def too_often(about: RequiredScenario, policy: Policy) -> Item | None:
         about, "failed", f"{how_it_passed(about)}, and {sentence}; {allowed}", remedy=remedy, commands=accept, verdict="pass"
     )
     return structs.replace(item, commands=(*commands, *accept))
+
+
+def _by_failing_file(about: RequiredScenario, failed: Sequence[PastScenario]) -> list[RequiredScenario]:
+    """If several files have the scenario's id, only the runs of a file that failed show that its defect is gone."""
+    variants = {one.file: one for one in about.variants}
+    own, every = (by_file(results, list(variants)) for results in (about.own, about.nights))
+    failing = by_file(
+        [one for one in about.nights if one.verdict == "fail" and one.at >= failed[-1].at - _NEXT_NIGHT], list(variants)
+    )
+    return [replace(about, own=own.get(file, ()), nights=every[file], defined=variants[file]) for file in failing] or [about]
 
 
 def _least_mended(about: RequiredScenario, policy: Policy, limit: Failures) -> tuple[int, int, str]:

@@ -8,6 +8,7 @@ server keeps ten thousands of them, and each look would be a pause.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from itertools import pairwise
 from typing import Final, Protocol
 
 from msgspec import Struct, structs
@@ -90,6 +91,11 @@ class RunContext(Struct, frozen=True, kw_only=True, omit_defaults=True):
     @property
     def file(self) -> str:
         return self.options[1] if self.options[:1] == ("--file",) else DEFAULT_FILE
+
+    @property
+    def environment(self) -> str:
+        """The value of ``--env``, or empty."""
+        return dict(pairwise(self.options)).get("--env", "").removeprefix("./")
 
     def without_values(self) -> RunContext:
         """For another build. A variable may name the binary under test, so the user must fill in its value."""
