@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from msgspec import structs
-from staged_run import MS, S, Staged, Value
+from staged_run import MS, S, Staged, Value, numbered
 
+from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.record import PhaseSpan
 from meshkit_chaos.journal.samples import Samples
 from meshkit_chaos.judge.judge import judge
@@ -138,3 +140,18 @@ def test_knowing_more_never_contradicts_a_decision(states: list[Goodness], toler
         assert verdict(all_good) == verdict(all_bad) == "pass"
     if first == "fail":
         assert verdict(all_good) == verdict(all_bad) == "fail"
+
+
+@pytest.mark.parametrize("ending", ["aborted", "crashed"])
+@pytest.mark.parametrize(
+    ("cut_at", "allowed", "verdict"),
+    [(5, "30%", "inconclusive"), (5, "5%", "fail"), (5, "0%", "fail"), (10, "15%", "fail"), (10, "40%", "pass")],
+)
+def test_a_share_is_of_the_planned_phase_if_the_run_is_cut_short(cut_at: int, allowed: str, verdict: str, ending: str) -> None:
+    """The outage lasts 1 s of a hold that is planned from 3 s to 7 s."""
+    objective = structs.replace(STAY, allowed=Ratio.parse(allowed))
+    run = Staged(objectives=(objective,), series={"is_leader": bad_between(3_400 * MS, 4_400 * MS)})
+    end = [ev.AbortDecided(reason="SIGTERM received"), *[ev.RunFinished(outcome="aborted")] * (ending == "aborted")]
+    events = [*(one for one in run.events() if one[0] < cut_at * S), *((cut_at * S, event) for event in end)]
+    record = replace(run.record(), entries=numbered(events))
+    assert next(one for one in judge(record).findings if one.id == objective.id).verdict == verdict

@@ -21,7 +21,8 @@ from msgspec import structs
 
 from meshkit_chaos.indicators import IndicatorPoint
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.record import PhaseSpan, Record, fault_windows
+from meshkit_chaos.journal.record import PhaseSpan, Record, fault_windows, phase_spans
+from meshkit_chaos.judge.conduct import outcome_of
 from meshkit_chaos.judge.estimator import LONGEST_SPAN_ROUNDS
 from meshkit_chaos.judge.indicators import bad_values, every_of, judged_as, near_names
 from meshkit_chaos.judge.observation import observed
@@ -29,6 +30,7 @@ from meshkit_chaos.judge.phrases import say, say_between, say_share
 from meshkit_chaos.judge.spans import spans_of
 from meshkit_chaos.judge.times import finding, unknown_reasons
 from meshkit_chaos.judge.verdict import Finding, Share, VerdictName
+from meshkit_chaos.plan.model import HoldNode, UntilNode
 from meshkit_chaos.slo import Goodness, Indicator, IndicatorKind, Objective
 
 _GAP_ROUNDS = 1.5  # beyond this a round is missing
@@ -96,6 +98,9 @@ def judge_share(record: Record, objective: Objective, indicator: Indicator) -> F
     """Judge one ``stay`` objective. If a stall may have moved the border of its phase, the verdict must hold for both."""
     spans = spans_of(record, objective.during)
     judged = _judge_over(spans, record, objective, indicator)
+    if judged.verdict == "fail" and judged.share is not None and _may_fit_the_planned_phase(record, objective, judged.share):
+        sentence = f"{judged.sentence}; but the run was cut short, and that time may be within the share of the planned phase"
+        return structs.replace(judged, verdict="inconclusive", sentence=sentence)
     if judged.verdict == "inconclusive" or (unstalled := spans_of(record, objective.during, without_stalls=True)) == spans:
         return judged
     other = _judge_over(unstalled, record, objective, indicator)
@@ -106,6 +111,20 @@ def judge_share(record: Record, objective: Objective, indicator: Indicator) -> F
         "that depends on when exactly an injection or undo took effect, which the runner noticed late or not exactly"
     )
     return structs.replace(other, verdict="inconclusive", sentence=sentence, hint="run it again on a less busy machine")
+
+
+def _may_fit_the_planned_phase(record: Record, objective: Objective, share: Share) -> bool:
+    """Whether the bad time is over ``allowed`` only because the run ended early. The plan bounds the length of a hold only."""
+    if not share.allowed or objective.during == "baseline" or record.started is None or outcome_of(record) == "completed":
+        return False
+    aborted = record.first(ev.AbortDecided)
+    entered = {span.phase for span in phase_spans(record) if aborted is None or span.start < aborted[0].t}
+    if {"settle": "verify", "verify": "teardown"}.get(objective.during or "", "settle") in entered:
+        return False
+    done = {event.node for _, event in record.of(ev.HoldDone)} | {event.node for _, event in record.of(ev.ConditionDone)}
+    left = [node for node in record.started.plan.nodes if isinstance(node, HoldNode | UntilNode) and node.id not in done]
+    longest = share.observed + sum((node.lasting if isinstance(node, HoldNode) else node.timeout).ns for node in left)
+    return objective.during != "hold" or share.least <= share.allowed * longest
 
 
 def _judge_over(spans: Sequence[PhaseSpan], record: Record, objective: Objective, indicator: Indicator) -> Finding:
