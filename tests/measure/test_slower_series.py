@@ -125,6 +125,7 @@ def test_a_rule_that_is_evaluated_after_a_stall_rests_on_the_scrapes_before_it(n
     rule = series(name, times, values, job="mesh")
     record = record_with(indicator, rule, scraped=lambda _, at: not 13 * SECOND < at < 19 * SECOND)
     assert max(one.start for one in series_of(record, indicator) if one.state == "bad") < 13 * SECOND
+    assert {one.state for one in series_of(record, indicator) if one.tick > 20 * SECOND} == {"unknown"}
 
 
 def test_a_target_that_is_gone_does_not_age_a_rule():
@@ -147,3 +148,19 @@ def test_stay_does_not_pass_on_a_rule_that_could_miss_an_outage(every, tolerate,
     stay = structs.replace(stay, tolerate=tolerate and Duration(tolerate * SECOND))
     record = record_with(indicator, series("job:healthy", range(850 * MS, HELD.ended, every * SECOND), job="mesh"))
     assert judge_objective(record, stay, SimpleNamespace(indicators=(indicator,), objectives=(stay,))).verdict == verdict
+
+
+@pytest.mark.parametrize(("took", "state"), [(1.0, "bad"), (1.7, "unknown"), (4.0, "unknown")])
+def test_a_scrape_that_outlasts_its_timeout_is_not_the_fault_of_the_member(took, state):
+    """A timeout is at most the interval of one second."""
+    times = range(400 * MS, HELD.ended, SECOND)
+    indicator = Indicator(name="i", query="up == 0", band=Band.parse("== 0"), alert=True)
+    up = series("up", times, [float(at != times[5]) for at in times], instance="m2", job="mesh")
+    durations = [took if at == times[5] else 0.01 for at in times]
+    record = record_with(
+        indicator,
+        up,
+        series("scrape_duration_seconds", times, durations, instance="m2", job="mesh"),
+        scraped=lambda member, _: member != "m2",
+    )
+    assert {one.state for one in series_of(record, indicator) if times[5] <= one.tick < times[6]} == {state}

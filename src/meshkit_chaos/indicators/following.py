@@ -158,7 +158,7 @@ class _Looking:
         """What a round says, from the oldest instant on that its values can be of."""
         taken, too_old = self._sample_age.oldest(storage, a_round, facts)
         before, self._since = self._since, min(taken, self._age.since(storage, a_round, facts))
-        if too_old := too_old or self._age.doubt(a_round, facts):
+        if too_old := too_old or self._age.doubt(storage, a_round, facts):
             a_round = replace(a_round, doubt=a_round.doubt or too_old)
         if facts.server_every(a_round.source) is not None and (mixed := self._duplicates.reason(storage, a_round.tick)):
             return unknown(a_round, mixed)

@@ -14,6 +14,7 @@ from itertools import chain, pairwise
 from typing import Final
 
 from meshkit_chaos.indicators.facts import Facts
+from meshkit_chaos.indicators.server_stalls import last_written, resumed, scrape_overran
 from meshkit_chaos.journal.samples import Round
 from meshkit_chaos.promql import EvaluationSettings, Evaluator, SeriesLike, Storage, label
 from meshkit_chaos.promql.selection import Selection, latest
@@ -21,6 +22,8 @@ from meshkit_chaos.promql.series import is_rule, is_stale
 
 _JITTER: Final = 1.1
 _SCRAPES_WITHOUT: Final = 3
+_LONGEST_RANGE: Final = 300 * 10**9
+"""A rule's expression is not known here. Its range is taken to be at most the usual five minutes."""
 _UP: Final = "up"
 _TOOK: Final = "scrape_duration_seconds"
 
@@ -33,6 +36,7 @@ class RuleAge:
         self._source = source
         self._longest = 0.0
         self._seen = -(2**63)
+        self._resumed: int | None = None
         self._counts: list[int] = []
         self._of_rules: list[SeriesLike] = []
         self._of_several_jobs: list[SeriesLike] = []
@@ -51,12 +55,18 @@ class RuleAge:
         evaluated = (_rests_on(storage, at - longest, every) for at in times)
         return min([a_round.start, *scraped, *evaluated])
 
-    def doubt(self, a_round: Round, facts: Facts) -> str:
+    def doubt(self, storage: Storage, a_round: Round, facts: Facts) -> str:
         """Why a series may only seem to be gone or to be there, or empty. Call ``since`` first.
 
         A rule that is named like a member's own metric is recorded as gone at the member's next scrape.
         """
         every = facts.server_every(self._source) or 0
+        if every and a_round.failed and scrape_overran(storage, a_round.tick, every):
+            return "Prometheus was stalled during a scrape"
+        if self._of_rules and resumed(storage, a_round.tick, every):
+            self._resumed = a_round.tick
+        if self._resumed is not None and a_round.tick - self._resumed < _LONGEST_RANGE:
+            return "Prometheus was stalled or restarted, and the range of a recording rule may still have that gap"
         for series in self._of_rules:
             name, member = label(series.labels, "__name__"), label(series.labels, "member")
             if member and member not in a_round.failed and not is_rule(name) and _may_go_on(series, a_round.tick, every):
@@ -118,7 +128,7 @@ def _may_go_on(series: SeriesLike, tick: int, every: int) -> bool:
     end = bisect_right(series.times, tick)
     if not end or not is_stale(series.values[end - 1]):
         return False
-    written = _last_written(series, tick, 4)
+    written = last_written(series, tick, 4)
     spacing = written[-1] - written[-2] if len(written) > 1 else EvaluationSettings().lookback_ns
     return bool(written) and spacing > _JITTER * every and tick - written[-1] < _JITTER * spacing + every
 
@@ -131,7 +141,7 @@ def _is_overdue(series: SeriesLike, tick: int, every: int, *, baseline_end: int)
     end = bisect_right(series.times, tick)
     if not end or is_stale(series.values[end - 1]):
         return False
-    written = _last_written(series, tick, 4)
+    written = last_written(series, tick, 4)
     if len(written) == 1 and written[0] < baseline_end:
         return False
     spacing = min((later - earlier for earlier, later in pairwise(written)), default=every)
@@ -144,14 +154,8 @@ def _rests_on(storage: Storage, by: int, every: int) -> int:
     After a stall or a restart, Prometheus evaluates rules on the scrapes from before, however old those are. A target is left
     out only if the others have been scraped several times without it.
     """
-    scrapes = [recent for series in storage.named(_UP) if (recent := _last_written(series, by, _SCRAPES_WITHOUT))]
+    scrapes = [recent for series in storage.named(_UP) if (recent := last_written(series, by, _SCRAPES_WITHOUT))]
     since = max((times[0] for times in scrapes if len(times) == _SCRAPES_WITHOUT), default=0)
     current = [sample[0] for series in storage.named(_UP) if (sample := latest(series, by, EvaluationSettings())) is not None]
     interrupted = [times[-1] for times in scrapes if times[-1] >= since - every]
     return min([*current, *interrupted], default=by - every)
-
-
-def _last_written(series: SeriesLike, by: int, count: int) -> list[int]:
-    """The times of the last samples that are no staleness markers, oldest first."""
-    end = bisect_right(series.times, by)
-    return [series.times[place] for place in range(max(0, end - 2 * count), end) if not is_stale(series.values[place])][-count:]

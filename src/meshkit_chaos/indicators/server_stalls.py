@@ -1,0 +1,48 @@
+"""Signs in its own samples that a Prometheus stood still or was restarted. Pure."""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from itertools import pairwise
+from typing import Final
+
+from meshkit_chaos.promql import EvaluationSettings, SeriesLike, Storage
+from meshkit_chaos.promql.selection import latest
+from meshkit_chaos.promql.series import is_stale
+
+_GAP: Final = 2.5
+"""The number of scrape intervals without any scrape that count as a stall."""
+_OVERRUN: Final = 1.5
+"""A scrape's timeout is at most one interval, so a scrape of this many intervals was held up in the server."""
+
+
+def last_written(series: SeriesLike, by: int, count: int) -> list[int]:
+    """The times of the last samples that are no staleness markers, oldest first."""
+    end = bisect_right(series.times, by)
+    return [series.times[place] for place in range(max(0, end - 2 * count), end) if not is_stale(series.values[place])][-count:]
+
+
+def resumed(storage: Storage, tick: int, every: int) -> bool:
+    """Whether the newest scrape is the first one after a time in which no target was scraped."""
+    recent = [times for series in storage.named("up") if (times := last_written(series, tick, 4))]
+    gaps = [(times[-2], times[-1], _spacing(times, every)) for times in recent if len(times) > 2]
+    return any(
+        not any(start + spacing < at < end - spacing for times in recent for at in times)
+        and not any(times[0] > start + spacing and len(times) > 2 for times in recent)
+        for start, end, spacing in gaps
+        if end - start > _GAP * spacing
+    )
+
+
+def scrape_overran(storage: Storage, tick: int, every: int) -> bool:
+    """Whether the newest scrape of a target took longer than its timeout can be."""
+    for series in storage.named("scrape_duration_seconds"):
+        sample, times = latest(series, tick, EvaluationSettings()), last_written(series, tick, 4)
+        if sample is not None and len(times) > 1 and sample[1] * 10**9 > _OVERRUN * _spacing(times, every):
+            return True
+    return False
+
+
+def _spacing(times: list[int], every: int) -> int:
+    """A server may scrape less often than the environment says."""
+    return max(every, min(later - earlier for earlier, later in pairwise(times)))
