@@ -76,7 +76,7 @@ class ScenarioFiles(Struct, frozen=True, kw_only=True):
     unlisted: str = ""
 
     def or_list_branch(self, default_branch: str) -> str:
-        """The end of a remedy, because nobody can correct a fork point. Empty for other builds."""
+        """Advice to list the release branch, whose fork point cannot be changed. Empty for other builds."""
         if not self.unlisted:
             return ""
         branches = f"branches: [{default_branch}, {self.unlisted}]"
