@@ -234,7 +234,14 @@ def test_a_failed_night_follows_renames_without_a_run(tmp_path, monkeypatch, ren
 
 @pytest.mark.parametrize(
     ("label", "branch"),
-    [("tag=v1", "main"), ("tag=v1", "release/1.1"), ("branch=release/1.0", "release/1.1"), ("branch=feature", "main")],
+    [
+        ("tag=v1", "main"),
+        ("tag=v1", "release/1.1"),
+        ("branch=release/1.0", "release/1.1"),
+        ("branch=feature", "main"),
+        ("branch=origin/main", "main"),
+        ("branch=refs/heads/main", "main"),
+    ],
 )
 def test_a_failed_night_of_an_ancestor_counts(tmp_path, monkeypatch, label, branch):
     """However its run was labelled."""
@@ -244,14 +251,6 @@ def test_a_failed_night_of_an_ancestor_counts(tmp_path, monkeypatch, label, bran
     pushed()
     imported_run(branch=branch)
     assert decision()["sentence"].startswith("a failed in recent nights")
-
-
-@pytest.mark.parametrize("spelt", ["origin/main", "refs/heads/main", "refs/remotes/origin/main", "HEAD"])
-def test_all_spellings_of_a_branch_are_one(tmp_path, monkeypatch, spelt):
-    """Routes and nights compare the stored name."""
-    start(tmp_path, monkeypatch)
-    imported_run(branch=spelt)
-    assert decision()["items"][0]["last_good"]["subject"]["branch"] == "main"
 
 
 def test_a_spread_that_main_shortened_can_show_that_a_defect_is_gone(tmp_path, monkeypatch):

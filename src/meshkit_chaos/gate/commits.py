@@ -10,7 +10,6 @@ from meshkit_chaos.gate.protected import git_text
 from meshkit_chaos.gate.subject import Subject
 
 _TAGS = "refs/tags/"
-_BRANCH_PREFIXES = ("refs/heads/", "refs/remotes/origin/", "remotes/origin/", "origin/")
 
 
 def full_hash(name: str, folder: Path) -> str:
@@ -23,7 +22,6 @@ def full_hash(name: str, folder: Path) -> str:
 def pinned(pairs: dict[str, str], folder: Path) -> dict[str, str]:
     """A subject as it is stored. A ref given as ``commit`` becomes its hash, and a tag given as ``branch`` becomes ``tag``.
 
-    A ``branch`` loses prefixes such as ``refs/heads/`` and ``origin/``.
     A hash and a value that git does not know stay as they are.
     """
     pairs = dict(pairs)
@@ -33,19 +31,7 @@ def pinned(pairs: dict[str, str], folder: Path) -> dict[str, str]:
     if tag := _tag(pairs.get("branch", ""), folder):
         del pairs["branch"]
         pairs.setdefault("tag", tag)
-    return _with_plain_branch(pairs, folder)
-
-
-def _with_plain_branch(pairs: dict[str, str], folder: Path) -> dict[str, str]:
-    """CI systems spell one branch in several ways. ``HEAD`` is what git prints for a detached checkout, and names none."""
-    name = pairs.get("branch", "")
-    if name == "HEAD":
-        name = git_text(folder, "branch", "--show-current")
-        return pairs | {"branch": name} if name else {key: value for key, value in pairs.items() if key != "branch"}
-    prefix = next((one for one in _BRANCH_PREFIXES if name.startswith(one)), "")
-    if not prefix or full_hash(f"refs/remotes/origin/{name}", folder):  # anybody can push a branch named origin/main
-        return pairs
-    return pairs | {"branch": name.removeprefix(prefix)}
+    return pairs
 
 
 def _tag(name: str, folder: Path) -> str:
@@ -59,7 +45,6 @@ def _tag(name: str, folder: Path) -> str:
 
 def as_git_knows(subject: Subject, folder: Path) -> Subject:
     """The subject with the full hash of its commit, the names that point to that commit now, and the commit's date."""
-    subject = structs.replace(subject, pairs=_with_plain_branch(subject.pairs, folder))
     given = subject.commit.strip()
     if not (whole := full_hash(given, folder)):
         return subject
