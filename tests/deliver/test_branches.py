@@ -388,3 +388,17 @@ def test_passes_of_release_branches_do_not_count_for_the_cause_of_a_pull_request
         assert "recovered" not in occasions(night(world, day, PASSES, branch="release/1.0"), "issues")
     night(world, 7, PASSES)
     assert occasions(night(world, 8, PASSES), "issues") == ["recovered"] * 2
+
+
+@pytest.mark.parametrize("main_has_nightlies", [False, True])
+@pytest.mark.parametrize("release", ["release/1", "release-2.0"])
+def test_a_release_branch_that_recovers_does_not_end_the_cause_of_a_pull_request(main_has_nightlies, release):
+    """The pull request's newest run still fails."""
+    world = World(routes(more=NIGHTLY))
+    world.night(0.5, FAILS, branch="change-1")
+    night(world, 1, FAILS, branch=release)
+    recovered = []
+    for day in range(2, 6):
+        for branch in (release, *["main"] * main_has_nightlies):
+            recovered += (branch for one in occasions(night(world, day, PASSES, branch=branch), "issues") if one == "recovered")
+    assert recovered == [release]

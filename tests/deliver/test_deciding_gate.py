@@ -145,6 +145,19 @@ def test_an_override_is_told_before_it_ends(hours: int, occasion: list[str]) -> 
     assert all("ends in 2 days" in one.message.title for one in world.sent())
 
 
+@pytest.mark.parametrize(
+    ("change", "expected"),
+    [({}, []), ({"subject": {"commit": "other"}}, ["override-expiring"]), ({"objective": "other"}, ["override-expiring"])],
+)
+def test_an_override_that_was_renewed_gets_no_reminder(change, expected):
+    """A later override for another build or objective is no renewal."""
+    world, file = World(), overrides(OVERRIDE)
+    later = structs.replace(file.entries[0], id="later", expires=file.entries[0].expires + 30 * DAY, **change)
+    file = structs.replace(file, entries=(*file.entries, later))
+    actions = decide_overrides(file, history=history(), deliveries=(), routing=world.routing, now=NOW - 20 * HOUR)
+    assert occasions(actions) == expected
+
+
 NIGHTLY = Nightly(cron="0 2 * * *", timezone="UTC", grace=Duration.parse("4h"), subject={"branch": "main"})
 
 

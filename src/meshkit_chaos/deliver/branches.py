@@ -24,6 +24,11 @@ def is_default(branch: str, nightly: Mapping[str, str]) -> bool:
     return branch in ({nightly["branch"]} if "branch" in nightly else _USUAL) or not branch
 
 
+def is_release(branch: str, nightly: Mapping[str, str]) -> bool:
+    """Whether a branch has the usual name of a release branch."""
+    return not is_default(branch, nightly) and any(fnmatchcase(branch, one) for one in USUAL_BRANCHES if "*" in one)
+
+
 def tracked_branch(branch: str, *, nightly: Mapping[str, str], kept: Collection[str]) -> str:
     """The branch under which its causes are reported. ``kept``: the branches that have nightlies."""
     usual = any(fnmatchcase(branch, one) for one in USUAL_BRANCHES)

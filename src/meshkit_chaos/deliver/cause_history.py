@@ -13,7 +13,7 @@ from typing import Final
 
 from msgspec import structs
 
-from meshkit_chaos.deliver.branches import SHARED, is_default, tracked_branch
+from meshkit_chaos.deliver.branches import SHARED, is_default, is_release, tracked_branch
 from meshkit_chaos.deliver.cause import UNPROVEN, Cause, CauseKind
 from meshkit_chaos.gate.subject import same_commit
 from meshkit_chaos.history.besides import besides
@@ -257,8 +257,8 @@ def clean_row(around: CauseHistory, members: Sequence[Cause], branch: str) -> in
     """How many results in a row were clean of all members, since any of them was seen last. Of several members, the least.
 
     Only results of the ``branch`` count: another one that passes says nothing about it. Where it has nightlies, they count and
-    nothing else. Branches that are reported together are judged by the nightlies of the default branch, or by all nightlies if
-    it has none. A result that proves nothing ends the row, as a failure does.
+    nothing else. Branches that are reported together are judged by the nightlies of the default branch, or, if it has none, by
+    those of other branches that are not release branches. A result that proves nothing ends the row, as a failure does.
     """
     return min((_clean_row_of(around, member, branch) for member in members), default=0)
 
@@ -273,6 +273,7 @@ def _clean_row_of(around: CauseHistory, member: Cause, branch: str) -> int:
     nights = [one for one in known if _is_nightly(one, around.nightly)]
     strict = branch == SHARED and around.nightly
     if strict:  # a release branch that passes may never have had the change
+        nights = [one for one in nights if not is_release(branch_of(one), around.nightly)]
         nights = [one for one in nights if is_default(branch_of(one), around.nightly)] or nights
     counting = _without_older_builds(nights if nights or strict else known, last if branch != SHARED else None, known)
     showing = {_file_of(one): one for one in known if shows(one, member) and one.at > around.invocation.at - GONE.ns}
@@ -287,6 +288,8 @@ def _fails_only_there(around: CauseHistory, known: Sequence[PastScenario], membe
     for one in known:
         if _is_of_tag(one):
             newest.setdefault("", one)
+        elif is_release(branch_of(one), around.nightly):
+            continue  # a pull request does not inherit the failures of a release branch
         elif tracked_branch(branch_of(one), nightly=around.nightly, kept=around.kept) != SHARED:
             if shows(one, member):  # what failed after this branch had recovered is not explained by it
                 since = recovered.get(branch_of(one))

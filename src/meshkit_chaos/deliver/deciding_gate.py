@@ -21,7 +21,7 @@ from meshkit_chaos.deliver.routing import Topic, reason
 from meshkit_chaos.deliver.settings import Routing
 from meshkit_chaos.deliver.threads import Thread, opened, threads
 from meshkit_chaos.gate.decision import Decision
-from meshkit_chaos.gate.overrides import Overrides
+from meshkit_chaos.gate.overrides import Override, Overrides
 from meshkit_chaos.history.model import Ask, HistoryReader, PastScenario
 
 LINE = ("version", "branch")
@@ -197,8 +197,9 @@ def decide_overrides(
     overrides: Overrides, *, history: HistoryReader, deliveries: Sequence[Delivery], routing: Routing, now: int
 ) -> tuple[Action, ...]:
     """Messages about overrides that end soon: one for each override and channel."""
-    in_force = (one for one in overrides.entries if one.id not in overrides.revoked)
+    in_force = [one for one in overrides.entries if one.id not in overrides.revoked]
     soon = [one for one in in_force if now < one.expires <= now + routing.rules.expiring_within.ns]
+    soon = [one for one in soon if not any(_renews(other, one) for other in in_force)]
     found: list[Action] = []
     for view in _everywhere(history, routing, now=now) if soon else ():
         for entry in soon:
@@ -207,6 +208,11 @@ def decide_overrides(
                 why = f"the override {entry.id} expires within {routing.rules.expiring_within}; {why}"
                 found.append(_once(view, (entry.id, entry.digest), "override-expiring", message=message, why=why))
     return _new(found, deliveries)
+
+
+def _renews(later: Override, earlier: Override) -> bool:
+    same = all(getattr(later, key) == getattr(earlier, key) for key in ("scenario", "objective", "subject"))
+    return same and later.expires > earlier.expires and (later.accept.within is None) == (earlier.accept.within is None)
 
 
 def _once(view: _GateView, override: tuple[str, str], occasion: Occasion, *, message: Message, why: str) -> Action:
