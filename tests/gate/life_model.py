@@ -17,11 +17,12 @@ import sys
 import tempfile
 from collections import Counter
 from dataclasses import dataclass, field, replace
+from itertools import pairwise
 from pathlib import Path
 from random import Random
 
 import pytest
-from life_oracle import Commit, Life, Measured, Scenario
+from life_oracle import Commit, Layout, Life, Measured, Scenario
 
 from meshkit_chaos.cli import app
 
@@ -54,9 +55,16 @@ scenarios:
 SCENARIO = """  - id: {one.id}
     title: A killed leader is replaced
     steady_state: {{for: 2s, indicators: [one-leader]}}
-    steps: [{{fault: kill, id: dies, target: {{role: leader}}, hold: 5s}}]
+    steps: [{{fault: kill, id: dies, target: {{role: leader}}, hold: {one.hold}s}}]
     objectives: [{{converge: one-leader, within: {one.limit}s}}]
 """
+SECOND_METRIC = '  all-led: {promql: sum(etcd_server_has_leader), good: ">= 2"}\nscenarios:'
+LAYOUTS = {
+    "scenario_file": ("chaos-scenarios.yaml", "chaos/all.yaml"),
+    "environment_file": ("mesh.yaml", "lab.yaml", "chaos/mesh.yaml"),
+    "members": (3, 5),
+    "second_metric": (False, True),
+}
 PEOPLE = {"--reason": "known", "--ticket": "T-1", "--author": "ann", "--approver": "bo", "--second-approver": "cy"}
 BRANCHES = ("feature", "release/1.0", "release-notes")
 
@@ -65,6 +73,26 @@ BRANCHES = ("feature", "release/1.0", "release-notes")
 class Findings:
     counts: Counter[str] = field(default_factory=Counter)
     wrong: list[str] = field(default_factory=list)
+
+
+def environment_text(takes: int, layout: Layout) -> str:
+    names = "etcd_server_is_leader" + ", etcd_server_has_leader" * layout.second_metric
+    return (MESH % takes).replace("count: 3", f"count: {layout.members}").replace("500ms}", f"500ms, names: [{names}]}}")
+
+
+def scenario_text(commit: Commit) -> str:
+    layout = commit.layout
+    head = SCENARIOS.replace("mesh.yaml", os.path.relpath(layout.environment_file, Path(layout.scenario_file).parent))
+    texts = (SCENARIO.format(one=one) + f"    was: {one.was}\n" * bool(one.was) for one in commit.scenarios)
+    return (head.replace("scenarios:", SECOND_METRIC) if layout.second_metric else head) + "".join(texts)
+
+
+def write_files(commit: Commit) -> None:
+    Path("chaos").mkdir(exist_ok=True)
+    for name in (*LAYOUTS["scenario_file"], *LAYOUTS["environment_file"]):
+        Path(name).unlink(missing_ok=True)
+    Path(commit.layout.scenario_file).write_text(scenario_text(commit))
+    Path(commit.layout.environment_file).write_text(environment_text(commit.takes, commit.layout))
 
 
 class Repository:
@@ -82,7 +110,7 @@ class Repository:
         Path(".gitignore").write_text("chaos-results/\n")
         Path("chaos-gate.yaml").write_text(POLICY + 'branches: [main, "release/*"]\n' * self.life.listed)
         Path("chaos-notify.yaml").write_text(ROUTES % "alpha")
-        Path("slow-cluster.yaml").write_text(MESH % SLOW)
+        Path("slow-cluster.yaml").write_text((MESH % SLOW).replace("count: 3", "count: 5"))
         self.save(Commit((), (self.new_scenario(), self.new_scenario()), FAST))
 
     def git(self, *words: str) -> str:
@@ -112,6 +140,10 @@ class Repository:
     def next_commit(self) -> Commit:
         return replace(self.life.commits[self.tip], parents=(self.tip,))
 
+    @property
+    def file_option(self) -> tuple[str, str]:
+        return "--file", self.next_commit.layout.scenario_file
+
     def new_scenario(self, lineage: int | None = None, was: str = "", limit: int = STRICT) -> Scenario:
         name = f"s{len(self.lineages)}"
         self.lineages[name] = len(self.lineages) if lineage is None else lineage
@@ -119,9 +151,7 @@ class Repository:
 
     def save(self, commit: Commit) -> None:
         """Commit to the current branch, and push."""
-        texts = (SCENARIO.format(one=one) + f"    was: {one.was}\n" * bool(one.was) for one in commit.scenarios)
-        Path("chaos-scenarios.yaml").write_text(SCENARIOS + "".join(texts))
-        Path("mesh.yaml").write_text(MESH % commit.takes)
+        write_files(commit)
         self.git("add", "-A")
         parents = [word for parent in commit.parents for word in ("-p", parent)]
         name = self.git("commit-tree", self.git("write-tree"), *parents, "-m", f"commit {len(self.life.commits)}")
@@ -132,6 +162,7 @@ class Repository:
         self.life.branches[self.branch] = commit
         self.git("update-ref", f"refs/remotes/origin/{self.branch}", commit)
         self.git("checkout", "-q", "-f", "-B", self.branch, commit)
+        self.git("clean", "-q", "-f", "-d")
 
     def check_out(self, branch: str) -> None:
         start = self.life.branches.get(branch, self.tip)
@@ -147,18 +178,26 @@ class Repository:
     def change_scenarios(self) -> None:
         scenarios = list(self.next_commit.scenarios)
         one = scenarios.pop(self.rng.randrange(len(scenarios)))
-        match self.rng.choice(["add", "rename", "rename and relax", "delete", "limit", "relax all", "relax all"]):
+        match self.rng.choice(["add", "rename", "rename and relax", "delete", "limit", "hold", "relax all", "relax all"]):
             case "add" if len(scenarios) < 2:
                 scenarios += [one, self.new_scenario()]
             case "rename" | "rename and relax" as change:
                 scenarios.append(self.new_scenario(one.lineage, one.id, one.limit if change == "rename" else LAX))
             case "delete" if scenarios:
                 pass
+            case "hold":
+                scenarios.append(replace(one, hold=one.hold + 1))
             case "relax all":
                 scenarios = [replace(other, limit=LAX) for other in (*scenarios, one)]
             case _:
                 scenarios.append(replace(one, limit=STRICT + LAX - one.limit))
         self.save(replace(self.next_commit, scenarios=tuple(scenarios), takes=self.rng.choice([FAST, SLOW])))
+
+    def change_layout(self) -> None:
+        """Move files, or change the environment's members or metrics. The same commit may fix or break the system."""
+        changes = {key: self.rng.choice(LAYOUTS[key]) for key in self.rng.sample(sorted(LAYOUTS), 2)}
+        layout = replace(self.next_commit.layout, **changes)
+        self.save(replace(self.next_commit, layout=layout, takes=self.rng.choice([FAST, SLOW])))
 
     def switch(self) -> None:
         self.check_out(self.rng.choice(["main", *BRANCHES]))
@@ -193,20 +232,28 @@ class Repository:
             self.move_tag()
         branch = self.branch if self.rng.random() < 0.75 else self.rng.choice([*BRANCHES, "main", "refs/tags/v1"])
         subject = ["--subject", f"commit={'rc' if by_tag else self.tip}", "--subject", f"branch={branch}"]
-        code, out = self.run(self.tip, "run", *part, "--seed", str(self.seed), *subject)
+        code, out = self.run(self.tip, "run", *self.file_option, *part, "--seed", str(self.seed), *subject)
         if code == 1 and self.advice:
             self.reproduce(out)
 
     def test_other_project(self) -> None:
         """A fork with a healthy mesh writes to the same history, and its commits have the same hashes."""
-        with tempfile.TemporaryDirectory() as folder:
-            scenarios = Path("chaos-scenarios.yaml").read_text()
-            with contextlib.chdir(folder):
-                Path("chaos-scenarios.yaml").write_text(scenarios)
-                Path("mesh.yaml").write_text(MESH % FAST)
-                Path("chaos-notify.yaml").write_text(ROUTES % "beta")
-                self.tool("run", "--out", "out", "--subject", f"commit={self.tip}", "--subject", f"branch={self.branch}")
-                self.tool("history", "import", "out")
+        with tempfile.TemporaryDirectory() as folder, contextlib.chdir(folder):
+            write_files(replace(self.next_commit, takes=FAST, layout=Layout()))
+            Path("chaos-notify.yaml").write_text(ROUTES % "beta")
+            self.tool("run", "--out", "out", "--subject", f"commit={self.tip}", "--subject", f"branch={self.branch}")
+            self.tool("history", "import", "out")
+
+    def test_in_wrong_checkout(self) -> None:
+        """Someone tests main's tip, and records the result for its parent."""
+        tip = self.life.commits[self.tip]
+        if self.branch == "main" and tip.parents and self.life.commits[tip.parents[0]].layout == tip.layout:
+            before = len(self.life.measured)
+            self.run(
+                tip.parents[0], "run", *self.file_option, "--subject", f"commit={tip.parents[0]}", "--subject", "branch=main"
+            )
+            if tip.takes == FAST != self.life.commits[tip.parents[0]].takes:
+                self.life.measured[before:] = (replace(one, took=0, hold=0) for one in self.life.measured[before:])
 
     def override(self) -> None:
         """For the current commit, by its hash or a tag. Only an override on main was reviewed."""
@@ -238,10 +285,10 @@ class Repository:
         assert code < 2, "a simulated run far from its limit is decided"
         self.tool("history", "import", out)
         took = SLOW if "slow-cluster.yaml" in words else self.life.commits[commit].takes
-        text = Path("chaos-scenarios.yaml").read_text()
+        text = Path(dict(pairwise(words)).get("--file", "chaos-scenarios.yaml")).read_text()
         for folder in Path(out).glob("runs/*"):
-            limit = int(text.partition(f"id: {folder.name}\n")[2].partition("within: ")[2][0])
-            self.life.measured.append(Measured(commit, self.lineages[folder.name], took, limit))
+            limit, hold = (int(re.search(rf"(?s)id: {folder.name}\n.*?{key}: (\d+)", text)[1]) for key in ("within", "hold"))
+            self.life.measured.append(Measured(commit, self.lineages[folder.name], took, limit, hold))
         return code, out
 
     def ask(self, commit: str, name: str = "", *more: str) -> dict:
@@ -265,7 +312,7 @@ class Repository:
             elif "--subject branch=NAME" in item["remedy"]:  # a run named a branch that never existed
                 stated = ("--subject", "branch=main")
             elif item["commands"]:
-                self.carry_out(commit, self.rng.choice(item["commands"]))
+                self.carry_out(commit, self.rng.choice(item["commands"]), item["remedy"])
             else:
                 break
             if (decision := self.ask(commit, "", *stated))["open"]:
@@ -274,7 +321,7 @@ class Repository:
             self.wrong(f"dead end: {item['sentence']}; {item['remedy']}")
         self.check_out(home)
 
-    def carry_out(self, commit: str, line: str) -> None:
+    def carry_out(self, commit: str, line: str, remedy: str) -> None:
         if " gate override " in line:
             words = shlex.split(line)[1:]
             self.check_out("main")
@@ -283,6 +330,12 @@ class Repository:
             self.life.accepted.add((commit, self.lineages[words[2]]))
             return
         self.git("checkout", "-q", "-f", "--detach", commit)
+        self.git("clean", "-q", "-f", "-d")
+        for keys, file in re.findall(r"copy only (.+?) from \S+ of commit \w+ into ([^\s,]+)", remedy):
+            own = self.life.commits[commit]
+            changes = {"members": 5} if "members" in keys else {}
+            changes |= {"second_metric": True} if "metrics.names" in keys else {}
+            Path(file).write_text(environment_text(own.takes, replace(own.layout, **changes)))
         for program, *words in map(shlex.split, line.split(" && ")):
             if program == "git":
                 self.git(*words)
@@ -298,12 +351,14 @@ class Repository:
 
     def live(self) -> None:
         changes = [self.change_code, self.change_scenarios, self.change_scenarios, self.switch, self.switch, self.merge]
+        changes += [self.change_layout]
         for _ in range(3):
             for event in self.rng.choices(changes, k=self.rng.randint(1, 3)):
                 event()
             if self.rng.random() < 0.85:
                 self.test()
             afterwards = [self.override, self.test_other_project, self.change_scenarios, self.change_code, self.switch]
+            afterwards += [self.change_layout, self.change_layout, self.test_in_wrong_checkout]
             for event in self.rng.choices([*afterwards, self.move_tag, self.move_tag], k=self.rng.randint(0, 2)):
                 event()
             self.lose_branch()

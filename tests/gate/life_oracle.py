@@ -14,6 +14,17 @@ class Scenario:
     id: str
     limit: int
     was: str = ""
+    hold: int = 5
+
+
+@dataclass(frozen=True)
+class Layout:
+    """Where a commit keeps its files, and what its environment offers. ``second_metric``: its scenarios use one."""
+
+    scenario_file: str = "chaos-scenarios.yaml"
+    environment_file: str = "mesh.yaml"
+    members: int = 3
+    second_metric: bool = False
 
 
 @dataclass(frozen=True)
@@ -23,6 +34,7 @@ class Commit:
     parents: tuple[str, ...]
     scenarios: tuple[Scenario, ...]
     takes: int
+    layout: Layout = Layout()
 
 
 @dataclass(frozen=True)
@@ -33,6 +45,7 @@ class Measured:
     lineage: int
     took: int
     limit: int
+    hold: int
 
 
 @dataclass
@@ -80,4 +93,4 @@ class Life:
     def _proved(self, commit: str, required: Scenario) -> bool:
         runs = [one for one in self.measured if (one.commit, one.lineage) == (commit, required.lineage)]
         in_time = all(one.took < min(one.limit, required.limit) for one in runs)
-        return bool(runs) and (in_time or (commit, required.lineage) in self.accepted)
+        return any(one.hold >= required.hold for one in runs) and (in_time or (commit, required.lineage) in self.accepted)

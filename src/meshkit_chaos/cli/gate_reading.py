@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
@@ -128,16 +129,16 @@ def forms(history: History | PlainHistory, policy: Policy | None, ref: str | Non
     if policy is None or not (ref or commit):
         return Forms(as_run)
     there = ScenariosAt(policy, ref or commit, commit=commit)
-    if ref is None:
-        return Forms(as_run, files=lambda _: there.files(""), in_build=there.in_build, changed_files=there.changed_files)
-    return Forms(
+    of_build = Forms(
         as_run,
-        committed=there.committed,
-        holds=there.holds,
-        files=there.files,
+        files=lambda _: there.files(""),
         in_build=there.in_build,
         changed_files=there.changed_files,
+        own_environment=there.own_environment,
+        versions=there.versions,
+        with_env_option=there.with_env_option,
     )
+    return of_build if ref is None else replace(of_build, committed=there.committed, holds=there.holds, files=there.files)
 
 
 def decision_in(file: Path) -> Decision:

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from dataclasses import replace
+from functools import cache
 
 from meshkit_chaos.gate.belonging import branches_of, of_its_branch
 from meshkit_chaos.gate.decide import decide
@@ -10,6 +12,7 @@ from meshkit_chaos.gate.decision import Decision
 from meshkit_chaos.gate.evidence import gather, tested_branches
 from meshkit_chaos.gate.overrides import CheckedOverride, Overrides
 from meshkit_chaos.gate.policy import Policy
+from meshkit_chaos.gate.run_settings import with_run_settings
 from meshkit_chaos.gate.same_build import with_same_builds
 from meshkit_chaos.gate.standing import Forms, with_easings
 from meshkit_chaos.gate.subject import Subject
@@ -31,9 +34,11 @@ def answer(
     evidence = gather(reader, policy, subject, now=now)
     subject = subject.on_its_branch(tested_branches(evidence))
     if forms is not None:
+        forms = replace(forms, recorded=cache(forms.recorded))
         if (files := forms.files(next(iter(branches_of(evidence, policy, subject)), ""))) is not None:
             evidence = gather(reader, policy, subject, now=now, files=files)  # the first pass found the build's branch
         evidence = of_its_branch(evidence, reader, policy, subject, forms)
+        evidence = with_run_settings(evidence, policy, forms)
         evidence = with_easings(evidence, reader, policy, subject, forms)
         evidence = with_same_builds(evidence, reader, policy, subject, forms)
     return decide(policy, evidence, subject=subject, now=now, overrides=overrides, checked=checked)

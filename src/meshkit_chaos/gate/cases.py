@@ -65,6 +65,10 @@ class RequiredScenario:
     """The invocations whose result tested less than is required."""
     foreign_environments: frozenset[str] = frozenset()
     """Values of ``--env`` that a checkout of the build cannot use."""
+    with_env_option: dict[tuple[str, str], dict[str, Defined]] = field(default_factory=dict)
+    """See ``Evidence``."""
+    misplaced: str = ""
+    """Why a pass that was recorded for the build tested another commit's settings."""
 
     @property
     def models(self) -> tuple[PastScenario, ...]:
@@ -132,6 +136,8 @@ def case(requirement: Requirement, scenario: str, evidence: Evidence, *, now: in
         siblings=tuple(sorted(chain.from_iterable(evidence.tested.values()), key=lambda one: one.at, reverse=True)),
         weaker=frozenset(invocation for invocation, name in evidence.weaker if name == scenario),
         subject=subject,
+        with_env_option=evidence.with_env_option,
+        misplaced=evidence.misplaced.get(scenario, ""),
         foreign_environments=evidence.foreign_environments,
         against=tuple(one for one in evidence.against.get(scenario, ()) if in_class(requirement, one.result)),
         nights=tuple(one for one in evidence.nights.get(scenario, ()) if in_class(requirement, one)),

@@ -82,7 +82,7 @@ def decide(
         overrides=uses,
         overrides_source=_source(file),
         untested=_untested(items, evidence),
-        notes=(*_limits(evidence), *_unread(evidence), *_notes(policy, items)),
+        notes=(*_limits(evidence), *evidence.other_settings, *_unread(evidence), *_notes(policy, items)),
         limits=evidence.files.where if evidence.files and evidence.held_to_git else "",
         branch="" if branch in policy.default_branches else branch,
         default_branch=branch if branch in policy.default_branches else "",
@@ -282,18 +282,27 @@ def _missing_nightly(policy: Policy, nightly: Nightly, evidence: Evidence) -> It
     stated = nightly.subject | ({"cluster": evidence.nightly_silent[0]} if where else {})
     stated = {"commit": "HEAD"} | ({"branch": policy.own_branch} if policy.own_branch else {}) | stated
     branch = stated.get("branch", "the default branch")
-    command = run_command("", _nightly_context(evidence, stated), subject_options(stated))
+    on_trunk = stated.get("branch", "") in ("", policy.own_branch, *policy.default_branches)
+    command = run_command("", _nightly_context(evidence, stated, on_trunk=on_trunk), subject_options(stated))
     each = f", in each of {listed(nightly.clusters)} with its --env and --subject cluster=NAME," if nightly.clusters else ""
     by_hand = f"run it in a checkout of {branch}{'' if where else each} and import the results"
     remedy = f"find out why it did not start, and wait for the next one; or {by_hand}: {command}"
     return structs.replace(_of_policy("nightly-missing", sentence, remedy=remedy), commands=(command,))
 
 
-def _nightly_context(evidence: Evidence, stated: Mapping[str, str]) -> RunContext:
-    """How the build was run in the cluster whose nightly is missing."""
+def _nightly_context(evidence: Evidence, stated: Mapping[str, str], *, on_trunk: bool) -> RunContext:
+    """How the build was run in the cluster whose nightly is missing, with the paths that the default branch has now."""
     results = [one for held in (evidence.tested, evidence.trail) for ones in held.values() for one in ones]
     file_only = RunContext().with_file(results[0].context.file) if results else RunContext()
-    return next((one.context for one in results if stated.get("cluster") in (None, cluster_of(one))), file_only)
+    model = next((one for one in results if stated.get("cluster") in (None, cluster_of(one))), None)
+    context = model.context.without_values() if model is not None else file_only
+    if (files := evidence.files) is None or not on_trunk:
+        return context
+    defined = files.on_trunk or files.defined
+    if defined and (files.moved.get(context.file.removeprefix("./")) is not None or not results):
+        ran = {one.scenario for one in results if one.context.file == context.file}
+        context = context.with_file(next((one for one in defined if one.scenario.id in ran), defined[0]).file)
+    return context.with_paths({old: new or "…" for old, new in files.moved.items()})
 
 
 def _sentence(items: list[Item], blocking: list[Item]) -> str:

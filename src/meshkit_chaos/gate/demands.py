@@ -19,7 +19,6 @@ from meshkit_chaos.scenario.environment import (
     ClientDescription,
     DependencyDescription,
     EnvironmentDescription,
-    MemberDescription,
     Metrics,
 )
 from meshkit_chaos.slo import Band, Duration, Indicator, Objective
@@ -64,13 +63,6 @@ def easings(stands: m.Scenario, ran: m.Scenario) -> tuple[Easing, ...]:
 def environment_easings(stands: EnvironmentDescription, ran: EnvironmentDescription) -> tuple[Easing, ...]:
     """The same for where it ran: who is a leader, where the numbers come from and how a fault is injected decide as much."""
     return tuple(Easing(sentence=told) for told in _compared(stands, ran, "environment"))
-
-
-def system_settings(environment: EnvironmentDescription) -> tuple[object, ...]:
-    """Return the parts of an environment that configure the system under test, whatever the number of its members."""
-    programs: list[MemberDescription | DependencyDescription] = [*environment.members, *environment.dependencies]
-    started = {(one.command, tuple(sorted(one.env.items())), tuple(sorted(one.files.items()))) for one in programs}
-    return started, environment.vars, environment.env, environment.joined, environment.binaries, environment.simulated
 
 
 def _diluted(stands: m.Scenario, ran: m.Scenario) -> Iterator[str]:

@@ -13,7 +13,7 @@ from meshkit_chaos.gate.mending import LATELY, spread
 from meshkit_chaos.gate.nights import first_of
 from meshkit_chaos.gate.overrides import is_glob
 from meshkit_chaos.gate.policy import Policy, Requirement
-from meshkit_chaos.gate.scenario_files import ScenarioFiles
+from meshkit_chaos.gate.scenario_files import Defined, ScenarioFiles
 from meshkit_chaos.gate.schedule import expected, silent_clusters
 from meshkit_chaos.gate.selecting import exercises, named, only_simulated, selected
 from meshkit_chaos.gate.subject import LEAST, Subject
@@ -99,6 +99,12 @@ class Evidence(Struct, frozen=True, kw_only=True):
     """Values of ``--env`` in ``trail`` that a checkout of the build cannot use."""
     unpinned: dict[str, PastScenario] = {}
     """By scenario, a pass that is stored under a movable name of the commit."""
+    with_env_option: dict[tuple[str, str], dict[str, Defined]] = {}
+    """By file and scenario, and then by each ``--env`` that was used: the scenario with what such a run must restore."""
+    misplaced: dict[str, str] = {}
+    """By scenario, why a pass that was recorded for the build tested another commit's settings."""
+    other_settings: tuple[str, ...] = ()
+    """Notes on runs that count, although their settings differ from the build's environment file."""
 
 
 def gather(
@@ -173,7 +179,7 @@ def _on_branch(
 
 def _lost_shards(results: Sequence[PastScenario], files: ScenarioFiles | None) -> tuple[str, ...]:
     """A run without shards may have made up for a lost one. Clusters are for the requirements to demand."""
-    in_git = {one.file for one in files.defined} if files else set()
+    in_git = {*files.of_build, *(one.file for one in (*files.defined, *files.on_trunk))} if files else set()
     lost = []
     for file in dict.fromkeys(one.context.file for one in results if one.context.file.removeprefix("./") not in in_git):
         shards = {one.context.shard for one in results if one.context.file == file}

@@ -114,10 +114,8 @@ def _absent(about: RequiredScenario) -> Item | None:
         return item_of(about, "missing", sentence, remedy="import the results of that invocation")
     if about.own:
         return None
-    if about.unpinned is not None:
-        name = about.unpinned.subject["commit"]
-        sentence = f"its pass is stored as commit={name}, and that name may have pointed to another commit then"
-        return _run_again(about, "other-subject", sentence)
+    if doubtful := _doubtful_pass(about):
+        return doubtful
     rehearsed = tuple(one for one in about.elsewhere if only_simulated(one))
     if rehearsed and not about.requirement.simulated:
         return _simulated(about, rehearsed)
@@ -143,6 +141,17 @@ def _absent(about: RequiredScenario) -> Item | None:
     where = f"it is defined in {about.defined.file}, but " if about.defined is not None else ""
     remedy = "run it for this build, and import the results"
     return _run_first(about, "missing", f"{where}the history has no result for it", remedy)
+
+
+def _doubtful_pass(about: RequiredScenario) -> Item | None:
+    """A pass that was recorded for the build, but may have tested another one."""
+    if about.misplaced:
+        return _run_first(about, "other-subject", about.misplaced, "run it in a checkout of this build, and import the results")
+    if about.unpinned is None:
+        return None
+    name = about.unpinned.subject["commit"]
+    sentence = f"its pass is stored as commit={name}, and that name may have pointed to another commit then"
+    return _run_again(about, "other-subject", sentence)
 
 
 def _in_class(about: RequiredScenario, wanted: str) -> str:
@@ -199,7 +208,7 @@ def _failed(about: RequiredScenario) -> Item | None:
             sentence = with_cluster(result, f"{why}{_told(result, bad)}")
             others = {cluster_of(one) for one in about.every if one.verdict == "fail"} - {"", cluster_of(result)}
             sentence += f"; it also failed in {listed(sorted(others))}" if others else ""
-            if bad and (undecided := _without_evidence(about, bad)):
+            if bad and (undecided := _without_evidence(about, bad) or _too_old(about)):
                 remedy = f"{_FIX}; or, before an override can accept it, {_AGAIN}"
                 command = rerun_command(replace(about, own=(undecided,)))
                 return item_of(about, "failed", sentence, remedy=remedy, commands=[command], verdict="fail")
@@ -217,6 +226,12 @@ def _without_evidence(about: RequiredScenario, objectives: list[str]) -> PastSce
         (one, run) for one in undecided for name in objectives for run, seen in missed((one,), name) if not timed(run, seen)
     )
     return next((one for one, _ in runs), None)
+
+
+def _too_old(about: RequiredScenario) -> PastScenario | None:
+    """The newest result, if it is stale. The run that replaces it may take longer than an override written now accepts."""
+    newest = about.newest
+    return newest if newest is not None and about.now - newest.at > about.requirement.fresh.ns else None
 
 
 def _accepting_commands(about: RequiredScenario) -> list[str]:
@@ -280,7 +295,7 @@ def _unproven(about: RequiredScenario) -> Item | None:
             return _from_the_future(about, result)
         age = Duration((about.now - result.at) // 10**9 * 10**9)
         whole_pass = simply_good(about, result)
-        what = f"it passed {age} ago" if whole_pass else f"it did not pass {age} ago, which an override accepts"
+        what = f"it passed {age} ago" if whole_pass else f"an override accepts its result, but that result is {age} old"
         sentence = f"{what}; at most {limit} is allowed"
         return _run_again(about, "stale", sentence, verdict="pass" if whole_pass else result.verdict)
     fresh = [one for one in about.standing if _fresh(about, one) and good(about, one)]

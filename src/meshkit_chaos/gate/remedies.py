@@ -12,6 +12,7 @@ from msgspec import structs
 from meshkit_chaos.gate.cases import RequiredScenario
 from meshkit_chaos.gate.comparing import objective_of
 from meshkit_chaos.gate.decision import Item
+from meshkit_chaos.gate.scenario_files import Defined
 from meshkit_chaos.gate.selecting import in_class
 from meshkit_chaos.gate.waiving import missed
 from meshkit_chaos.history.clusters import cluster_of
@@ -71,29 +72,33 @@ def moments_command(about: RequiredScenario, strikes: int, spread: int, *, clust
 
 def rerun_command(about: RequiredScenario, *more: str, cluster: str = "", runs: int = 0) -> str:
     """Run a scenario for the build as it was run before: for this build if possible, and in this cluster."""
-    one = about.defined
+    one = _planned(about, cluster)
     if one is None or one.in_build is None:
         return _run(about, more, cluster, runs)
     if about.scenario in one.in_build and one.commit not in about.subject.aliases and not one.stricter:
-        return _run(replace(about, defined=structs.replace(one, file=one.in_build[about.scenario])), more, cluster, runs)
-    return " && ".join([*_restore(about), _run(replace(about, scenario=one.scenario.id), more, cluster, runs)])
+        own = structs.replace(one, file=one.in_build[about.scenario], own_environment="")
+        return _run(replace(about, defined=own), more, cluster, runs)
+    return " && ".join([*_restore(one), _run(replace(about, scenario=one.scenario.id), more, cluster, runs)])
 
 
 def defined_command(about: RequiredScenario, cluster: str = "") -> str:
     """Run a scenario as the commit that sets the limits defines it."""
-    return " && ".join([*_restore(about), _run(about, (), cluster, 0)])
+    return " && ".join([*_restore(_planned(about, cluster)), _run(about, (), cluster, 0)])
 
 
 def with_environment_step(item: Item, about: RequiredScenario) -> Item:
-    """Add the manual step that is needed if the build's own environment file is less strict than the required one."""
-    one = about.defined
-    if one is None or not one.lacks or not any(line.startswith(tuple(_restore(about))) for line in item.commands):
-        return item
-    step = (
-        f"in a checkout of the build, first edit {one.own_environment} to match {one.environment} of commit {one.commit[:12]} "
-        f"in these settings only, without committing (required → current): {'; '.join(one.lacks)}"
+    """Add the manual step that is needed if the build's own environment file lacks something that the scenario needs."""
+    planned = (_planned(about, cluster) for cluster in ("", *about.requirement.clusters))
+    restored = (one for one in planned if one and any(line.startswith(tuple(_restore(one))) for line in item.commands))
+    steps = dict.fromkeys(
+        f"copy only {', '.join(one.lacks)} from {one.environment} of commit {one.commit[:12]} into {one.own_environment}"
+        for one in restored
+        if one.lacks
     )
-    return structs.replace(item, remedy=f"{step}; then {item.remedy}")
+    if not steps:
+        return item
+    remedy = f"in a checkout of the build, first {', and '.join(steps)}, without committing; then {item.remedy}"
+    return structs.replace(item, remedy=remedy)
 
 
 def was_run_in(about: RequiredScenario, cluster: str) -> bool:
@@ -101,23 +106,36 @@ def was_run_in(about: RequiredScenario, cluster: str) -> bool:
     return any(cluster_of(one) == cluster for one in about.models)
 
 
-def _run(about: RequiredScenario, more: Sequence[str], cluster: str, runs: int) -> str:
+def _planned(about: RequiredScenario, cluster: str) -> Defined | None:
+    """The required scenario, with what must be restored for the environment that the command will use."""
+    if (one := about.defined) is None:
+        return None
+    return about.with_env_option.get((one.file, one.scenario.id), {}).get(_context(about, cluster).environment, one)
+
+
+def _context(about: RequiredScenario, cluster: str) -> RunContext:
     model = _model(about, cluster)
     context = model.context if model is not None else RunContext()
     if model is not None and model not in (*about.own, *about.siblings):
         context = context.without_values()
-    planned = about.defined.scenario.repeats.up_to if about.defined is not None else 1  # fewer would demand less
+    if (one := about.defined) is None:
+        return context
+    of_other_file = context.environment in {other.environment for other in about.variants} - {one.environment}
+    if of_other_file or (one.own_environment and context.environment == one.environment):
+        context = context.without_environment()
+    return context.with_file(one.file)
+
+
+def _run(about: RequiredScenario, more: Sequence[str], cluster: str, runs: int) -> str:
+    context, one = _context(about, cluster), about.defined
+    planned = one.scenario.repeats.up_to if one is not None else 1  # fewer would demand less
     if not more and (runs := runs or about.requirement.runs) > planned:
         more = ("--repeat", str(runs))
-    if about.defined is not None:
-        context = context.with_file(about.defined.file)
-        if context.environment in {one.environment for one in about.variants} - {about.defined.environment}:
-            context = context.without_environment()  # a run there would count for the other file
-        if about.defined.own_environment not in ("", about.defined.environment) and not context.environment:
-            more = ("--env", about.defined.own_environment, *more)
-        if not about.defined.environment and not context.environment:
-            more = ("--env", "…", *more)
-    pairs = dict(about.subject.pairs)
+    if one is not None and not context.environment and not one.environment:
+        more = ("--env", "…", *more)
+    elif one is not None and not context.environment and one.own_environment not in ("", one.environment):
+        more = ("--env", one.own_environment, *more)
+    pairs, model = dict(about.subject.pairs), _model(about, cluster)
     branch = about.branch or next(iter(about.subject.branches), "")
     cluster = cluster or (cluster_of(model) if model is not None else "")
     pairs |= {key: value for key, value in (("branch", branch), ("cluster", cluster)) if value}
@@ -136,8 +154,8 @@ def _model(about: RequiredScenario, cluster: str) -> PastScenario | None:
     return models[0]
 
 
-def _restore(about: RequiredScenario) -> list[str]:
-    if (one := about.defined) is None or not one.restore:
+def _restore(one: Defined | None) -> list[str]:
+    if one is None or not one.restore:
         return []
     return [shlex.join(["git", "restore", "--source", one.commit[:12], "--", one.file, *one.needs])]
 

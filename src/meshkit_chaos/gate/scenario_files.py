@@ -11,14 +11,14 @@ from meshkit_chaos.scenario.model import Scenario
 class Defined(Struct, frozen=True, kw_only=True):
     """A scenario in ``file`` at ``commit``. ``was`` is its former id.
 
-    ``environment`` is the path of the environment that its file names. ``needs`` holds that path if the build lacks the file,
-    or its version demands less.
+    ``environment`` is the path of the environment that its file names. ``needs``: the other files that a checkout of the
+    build must restore with the scenario file.
     ``restore``: a checkout of the build may hold another version of the scenario, or none. ``in_build``: the build's file
     for each scenario id that it has; None if git does not know the build. ``stricter``: a run of the build's own version
     would not count.
 
     An environment file also holds the settings of the system under test, so a run with another commit's file may not test the
-    build. ``own_environment``: the build's own file, to be used instead. ``lacks``: the ways in which that file is less strict.
+    build. ``own_environment``: the build's own file, to be used instead. ``lacks``: what must be copied into that file.
     """
 
     scenario: Scenario
@@ -69,6 +69,8 @@ class ScenarioFiles(Struct, frozen=True, kw_only=True):
     ``unmatched``: entries of the policy's ``files`` that match no scenario file on the policy's own branch. ``invalid_in``:
     whose files do not load. ``unlisted``: the release branch that is held to its fork point.
     ``on_trunk``: for a release branch, the scenarios of the policy's own branch, whose ids and tags the policy uses.
+    ``moved``: the build's YAML files that the policy's own branch lacks, with their new paths if git knows them.
+    ``of_build``: the paths of the build's own scenario files.
     """
 
     where: str
@@ -81,6 +83,8 @@ class ScenarioFiles(Struct, frozen=True, kw_only=True):
     invalid_in: str = ""
     unlisted: str = ""
     on_trunk: tuple[Defined, ...] = ()
+    moved: dict[str, str] = {}
+    of_build: tuple[str, ...] = ()
 
     def or_list_branch(self, default_branch: str) -> str:
         """Advice to list the release branch, whose fork point cannot be changed. Empty for other builds."""

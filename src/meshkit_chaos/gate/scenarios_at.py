@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from fnmatch import fnmatchcase
 from functools import cache, partial
 from pathlib import Path, PurePath
@@ -13,10 +13,10 @@ from typing import Final
 from msgspec import structs
 
 from meshkit_chaos.gate.commits import full_hash
-from meshkit_chaos.gate.demands import easings, environment_easings, system_settings
 from meshkit_chaos.gate.limit_source import LimitSource, limit_source
 from meshkit_chaos.gate.policy import Policy
 from meshkit_chaos.gate.protected import git_text, run_git
+from meshkit_chaos.gate.restores import Restores
 from meshkit_chaos.gate.scenario_files import Defined, ScenarioFiles
 from meshkit_chaos.gate.selecting import named
 from meshkit_chaos.gate.standing import Committed
@@ -35,6 +35,8 @@ _WAS: Final = "(^|[^[:alnum:]_])was[\"']?[[:space:]]*:"
 _MOST_RENAMES: Final = 20
 """The number of commits that are searched for earlier ids: the newest that added or removed a ``was``."""
 _MOST_MOVES: Final = 500
+_MOST_VERSIONS: Final = 20
+"""The number of versions of an environment file, the newest, that a run is compared with."""
 
 
 class ScenariosAt:
@@ -45,6 +47,7 @@ class ScenariosAt:
         self._source = cache(self._source_of)
         self._loaded = cache(self._load)
         self._environment = cache(_environment)
+        self._restores = cache(lambda: Restores(commit, self._defined(commit), self._environment))
         self.files = cache(self._files)
 
     def holds(self, file: str, scenario: str, branch: str) -> bool | None:
@@ -65,6 +68,21 @@ class ScenariosAt:
         if git_text(Path(), "ls-tree", self._commit, "--", path):
             return True
         return False if git_text(Path(), "log", "-1", "--all", "--format=%H", "--", f":(literal){path}") else None
+
+    def own_environment(self, path: str) -> EnvironmentDescription | None:
+        """Return the build's version of an environment file."""
+        return self._environment(path, self._commit)
+
+    def versions(self, path: str) -> Iterator[tuple[str, EnvironmentDescription]]:
+        """Yield the versions of an environment file on the policy's branch and before the build, newest first."""
+        search = ("log", "--format=%H", f"--max-count={_MOST_VERSIONS}", self._ref, self._commit, "--", f":(literal){path}")
+        for commit in git_text(Path(), *search).split():
+            if (version := self._environment(path, commit)) is not None:
+                yield commit, version
+
+    def with_env_option(self, one: Defined, path: str) -> Defined:
+        """Return a required scenario with the files that a run with ``--env path`` must restore."""
+        return self._restores().with_env_option(one, path)
 
     def committed(self, ran: Recorded, scenario: str, branch: str) -> Committed | None:
         """A scenario and the environment in which it ran, as a branch has them. None if it lacks the scenario."""
@@ -110,7 +128,7 @@ class ScenariosAt:
         return ScenarioFiles(
             where=where,
             why=source.why,
-            defined=self._with_restores(defined),
+            defined=self._restores().planned(defined),
             invalid=tuple(invalid),
             invalid_in=where if None in self._loaded(source.commit).values() else "the build",
             unlisted=source.unlisted,
@@ -118,6 +136,8 @@ class ScenariosAt:
             renames=self._renames(source, (*defined, *on_trunk)),
             on_trunk=tuple(on_trunk),
             unmatched=self._unmatched(),
+            of_build=tuple(self._loaded(self._commit)) if self._commit else (),
+            moved=self._gone_from_trunk() if self._policy.nightly else {},
         )
 
     def _as_reviewed(self, added: Sequence[Defined]) -> list[Defined]:
@@ -149,55 +169,9 @@ class ScenariosAt:
         for path, file in self._loaded(commit).items() if commit else ():
             if file is not None:
                 environment = os.path.normpath(Path(path).parent / file.environment) if file.environment else ""
-                needs = self._needs(environment, commit)
-                define = partial(Defined, file=path, commit=commit, environment=environment, needs=needs)
+                define = partial(Defined, file=path, commit=commit, environment=environment)
                 found += (define(scenario=one, was=file.was.get(one.id, "")) for one in file.scenarios)
         return found
-
-    def _with_restores(self, defined: Sequence[Defined]) -> tuple[Defined, ...]:
-        """A suggested command that restores a file from one commit removes the scenarios of the others from the checkout."""
-        built = {(one.file, one.scenario.id): one for one in self._defined(self._commit)}
-
-        def differs(one: Defined) -> bool:
-            own = built.get((one.file, one.scenario.id))
-            return own is None or bool(one.needs) or (own.scenario, own.environment) != (one.scenario, one.environment)
-
-        restored = {(one.file, one.commit) for one in defined if differs(one)}
-
-        def restore(one: Defined) -> bool:
-            return differs(one) or any(file == one.file and commit != one.commit for file, commit in restored)
-
-        in_build = {name: file for file, name in built} if self._commit else None
-
-        def files_of(one: Defined) -> dict[str, str] | None:
-            return {one.scenario.id: one.file} if (one.file, one.scenario.id) in built else in_build
-
-        def stricter(one: Defined) -> bool:
-            own = built.get((one.file, one.scenario.id))
-            return own is not None and (
-                bool(one.needs) or any(not less.objective for less in easings(one.scenario, own.scenario))
-            )
-
-        found = (structs.replace(one, restore=restore(one), stricter=stricter(one), in_build=files_of(one)) for one in defined)
-        return tuple(self._with_own_settings(one, list(built.values())) if one.needs else one for one in found)
-
-    def _with_own_settings(self, one: Defined, built: Sequence[Defined]) -> Defined:
-        """Keep a suggested command from replacing the build's settings of the system with those of a later commit."""
-        required = self._environment(one.environment, one.commit)
-        if required is None:
-            return one
-        certain = (one.environment, *(other.environment for other in built if other.scenario.id in (one.scenario.id, one.was)))
-        others = dict.fromkeys(other.environment for other in built if other.environment)
-        moved = (path for path in others if not self._environment(path, one.commit))
-        alike = (path for path in others if (own := self._environment(path, self._commit)) and _same_programs(own, required))
-        candidates = {path: self._environment(path, self._commit) for path in (*certain, *moved, *alike) if path}
-        found = [(path, own, environment_easings(required, own)) for path, own in candidates.items() if own is not None]
-        if not found:
-            return one  # the system is new, so the build has no settings for it
-        path, own, lacks = found[0] if found[0][0] in certain else min(found, key=lambda entry: len(entry[2]))
-        if path == one.environment and system_settings(own) == system_settings(required):
-            return one
-        return structs.replace(one, needs=(), own_environment=path, lacks=tuple(easing.sentence for easing in lacks))
 
     def changed_files(self, one: str, other: str) -> tuple[str, ...] | None:
         """Return the files that differ between two commits, or None if git does not know both."""
@@ -206,15 +180,6 @@ class ScenariosAt:
             return None
         names = git_text(self._folder, "diff", "--name-only", "--no-renames", "--no-relative", "-z", *commits)
         return tuple(filter(None, names.split("\0")))
-
-    def _needs(self, name: str, commit: str) -> tuple[str, ...]:
-        if not name or self._commit in ("", commit):
-            return ()
-        in_build, in_source = (git_text(Path(), "ls-tree", one, "--", name) for one in (self._commit, commit))
-        if not in_source or in_build == in_source:
-            return ()
-        stands, built = (self._environment(name, one) for one in (commit, self._commit))
-        return (name,) if not in_build or (stands and built and environment_easings(stands, built)) else ()
 
     def _load(self, commit: str) -> dict[str, ScenarioFile | None]:
         """The scenario files of a commit, by their paths from the working directory. None for one that does not load."""
@@ -247,16 +212,19 @@ class ScenariosAt:
         )
         return sorted(set(every) - set(text))
 
+    def _gone_from_trunk(self) -> dict[str, str]:
+        if not self._commit or not (tip := self._source("").commit):
+            return {}
+        deleted = ("diff", "--name-only", "--no-renames", "--diff-filter=D", "--no-relative", "-z", self._commit, tip)
+        names = filter(None, git_text(self._folder, *deleted, "--", *_SUFFIXES).split("\0"))
+        top, moved = Path(git_text(self._folder, "rev-parse", "--show-toplevel")), self._moved_since(self._commit)
+        return {os.path.relpath(top / name): os.path.relpath(top / moved[name]) if name in moved else "" for name in names}
+
     def _moved_since(self, commit: str) -> dict[str, str]:
         """The new paths of files that moved on the policy's branch. The policy lists those, not a release branch's paths."""
         renames = ("diff", "--name-status", "--find-renames", "--diff-filter=R", "--no-relative", "-z")
         words = git_text(self._folder, *renames, commit, self._source("").commit, "--", *_SUFFIXES).split("\0")
         return dict(zip(words[1::3], words[2::3], strict=False))
-
-
-def _same_programs(one: EnvironmentDescription, other: EnvironmentDescription) -> bool:
-    programs = [{member.command[:1] for member in environment.members} for environment in (one, other)]
-    return one.kind == other.kind and programs[0] == programs[1]
 
 
 def _deleted_files(tips: Sequence[str]) -> list[str]:
@@ -281,8 +249,7 @@ def _new(defined: Iterable[Defined], taken: set[str]) -> list[Defined]:
 def _environment(path: str, commit: str) -> EnvironmentDescription | None:
     from meshkit_chaos.scenario.load import load_environment  # noqa: PLC0415  # only with a ref
 
-    file = Path(path)
-    if file.is_absolute():
+    if not path or not commit or Path(path).is_absolute():
         return None
     blob = run_git(Path(), "cat-file", "blob", f"{commit}:./{path}")  # the checkout may lack the file's directory
     return load_environment(blob.stdout, path=path).value if blob.returncode == 0 else None

@@ -56,7 +56,7 @@ def too_often(about: RequiredScenario, policy: Policy) -> Item | None:
         )
     names = dict.fromkeys(name for one in failed for name, verdict in one.objectives.items() if verdict == "fail")
     accept = [nights_command(about, tuple(names), len(failed))] if names else []
-    remedy += "; or accept the failures with an override" if accept else ""
+    remedy += f"; or accept the {counted(len(failed), 'failing night')} with an override" if accept else ""
     item = item_of(
         about, "failed", f"{how_it_passed(about)}, but {sentence}; {allowed}", remedy=remedy, commands=accept, verdict="pass"
     )

@@ -31,7 +31,8 @@ def _turn(about: RequiredScenario, code: Code, trail: Iterable[PastScenario]) ->
     first_bad = None
     for result in trail:
         if not simply_good(about, result):
-            first_bad = _sighting(result)
+            failed = "fail" in (result.verdict, *result.objectives.values())
+            first_bad = _sighting(result) if failed or code != "failed" else first_bad
         elif first_bad is not None or code != "failed":
             return first_bad, _sighting(result)
     return first_bad, None

@@ -6,7 +6,7 @@ Where neither tells, it is compared with what earlier builds were asked, and the
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from itertools import chain
 
@@ -18,7 +18,7 @@ from meshkit_chaos.gate.demands import Eased, Easing, easings, environment_easin
 from meshkit_chaos.gate.evidence import EARLIER, Evidence
 from meshkit_chaos.gate.mending import spread
 from meshkit_chaos.gate.policy import Policy
-from meshkit_chaos.gate.scenario_files import ScenarioFiles
+from meshkit_chaos.gate.scenario_files import Defined, ScenarioFiles
 from meshkit_chaos.gate.selecting import by_file, in_class
 from meshkit_chaos.gate.subject import Subject
 from meshkit_chaos.history.clusters import cluster_of, with_cluster
@@ -61,7 +61,8 @@ class Forms:
     protected branch (empty: the one that the policy is read from); None: not known. ``holds``: whether a scenario that was run
     from a document is on such a branch at all; None: not known. ``files``: the scenario files of such a branch.
     ``in_build``: whether the build has a file; None: git does not know the file. ``changed_files``: the files that
-    differ between two commits; None: git does not know both."""
+    differ between two commits; None: git does not know both. ``own_environment``, ``versions`` and ``with_env_option``: see
+    ``ScenariosAt``."""
 
     recorded: Callable[[str], Recorded | None]
     committed: Callable[[Recorded, str, str], Committed | None] = not_committed
@@ -69,18 +70,14 @@ class Forms:
     files: Callable[[str], ScenarioFiles | None] = no_files
     in_build: Callable[[str], bool | None] = lambda _: True
     changed_files: Callable[[str, str], tuple[str, ...] | None] = lambda _one, _other: None
+    own_environment: Callable[[str], EnvironmentDescription | None] = lambda _: None
+    versions: Callable[[str], Iterable[tuple[str, EnvironmentDescription]]] = lambda _: ()
+    with_env_option: Callable[[Defined, str], Defined] = lambda one, _: one
 
 
 def with_easings(evidence: Evidence, reader: HistoryReader, policy: Policy, subject: Subject, forms: Forms) -> Evidence:
     """The same evidence, with what each required scenario demanded less when it last ran, and of which that cannot be told."""
-    held: dict[str, Recorded | None] = {}
-
-    def recorded(invocation: str) -> Recorded | None:
-        if invocation not in held:
-            held[invocation] = forms.recorded(invocation)
-        return held[invocation]
-
-    comparing = _Comparing(reader, policy, subject, Forms(recorded, forms.committed), evidence.stands_for)
+    comparing = _Comparing(reader, policy, subject, forms, evidence.stands_for)
     decided = {
         name: newest
         for name in dict.fromkeys(name for asked in evidence.asked for name in asked.scenarios)
@@ -92,13 +89,26 @@ def with_easings(evidence: Evidence, reader: HistoryReader, policy: Policy, subj
         for name, more in _of_other_results(evidence, comparing):
             if more is not None:
                 found[name] = _joined(found[name], more) if name in found else more
-    unread = tuple(name for name, newest in decided.items() if _passed_in_part(newest) and recorded(newest.invocation) is None)
+    unread = tuple(name for name, one in decided.items() if _passed_in_part(one) and forms.recorded(one.invocation) is None)
     weaker = frozenset(_weaker_results(evidence, decided, comparing))
     held_to_git = forms.committed is not not_committed
     foreign = frozenset(_foreign_environments(evidence, policy, subject, forms))
     return structs.replace(
-        evidence, eased=found, weaker=weaker, unread=unread, held_to_git=held_to_git, foreign_environments=foreign
+        evidence,
+        eased=found,
+        weaker=weaker,
+        unread=unread,
+        held_to_git=held_to_git,
+        foreign_environments=foreign,
+        with_env_option=_with_env_options(evidence, forms),
     )
+
+
+def _with_env_options(evidence: Evidence, forms: Forms) -> dict[tuple[str, str], dict[str, Defined]]:
+    results = chain.from_iterable((*evidence.tested.values(), *evidence.trail.values()))
+    paths = dict.fromkeys(filter(None, (one.context.environment for one in results)))
+    defined = evidence.files.defined if evidence.files and paths else ()
+    return {(one.file, one.scenario.id): {path: forms.with_env_option(one, path) for path in paths} for one in defined}
 
 
 def _foreign_environments(evidence: Evidence, policy: Policy, subject: Subject, forms: Forms) -> Iterator[str]:

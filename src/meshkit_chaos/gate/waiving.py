@@ -177,7 +177,10 @@ def _whole(run: PastRun) -> bool:
 def _beyond_time(entry: Override, bad: Iterable[PastObjective]) -> RefusedOverride | None:
     assert entry.accept.within is not None
     for one in bad:
-        if one.hi is None or one.hi > entry.accept.within.ns:
+        if one.hi is None:
+            hint = "no recovery time was measured, so only --failing-runs can accept it"
+            return RefusedOverride("beyond", f"it accepts {entry.accept}, but {hint}: {one.sentence}".removesuffix(": "))
+        if one.hi > entry.accept.within.ns:
             return RefusedOverride("beyond", f"it accepts {entry.accept}, but {one.sentence or 'a longer time was measured'}")
     return None
 

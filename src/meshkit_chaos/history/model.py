@@ -107,6 +107,12 @@ class RunContext(Struct, frozen=True, kw_only=True, omit_defaults=True):
         pairs = zip(("", *self.options), self.options, strict=False)
         return structs.replace(self, options=tuple(word for before, word in pairs if "--env" not in (before, word)))
 
+    def with_paths(self, moved: dict[str, str]) -> RunContext:
+        """The same after the environment files in ``moved`` got new paths."""
+        pairs = zip(("", *self.options), self.options, strict=False)
+        options = tuple(moved.get(word.removeprefix("./"), word) if before == "--env" else word for before, word in pairs)
+        return structs.replace(self, options=options, built_from=moved.get(self.built_from, self.built_from))
+
     def with_file(self, file: str) -> RunContext:
         """The same with another scenario file. ``--file`` always comes first."""
         rest = self.options[2:] if self.options[:1] == ("--file",) else self.options

@@ -61,7 +61,7 @@ def _row(item: Item) -> str:
         f"**{item.code}**: {_text(item.sentence)}",
         _text(told.get("since", "–")),
         _text(told.get("last good", "–")),
-        _text(told.get("to open", "–")),
+        markdown(told.get("to open", "–")),  # never clipped, because it holds commands
     )
     return "| " + " | ".join(cells) + " |"
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Final
 
 from meshkit_chaos.gate.decision import GOOD, Decision, Item
@@ -35,7 +35,16 @@ def _item(item: Item) -> Iterator[str]:
     yield f"  {sign(item)} {name(item)} ({item.code}{shadow}): {one_line(item.sentence)}"
     if item.code not in GOOD or item.notes:
         for label, text in story(item):
-            yield f"      {label:<9} {text}"
+            first, *others = _ending_with_commands(text, item.commands) if label == "to open" else [text]
+            yield f"      {label:<9} {first}"
+            yield from (f"      {'':<9} {line}" for line in others)
+
+
+def _ending_with_commands(remedy: str, commands: Sequence[str]) -> list[str]:
+    """Start a new line after each command, so that the command can be copied up to the end of its line."""
+    for command in map(one_line, commands):
+        remedy = remedy.replace(f"{command}; ", f"{command}\n")
+    return remedy.split("\n")
 
 
 def _overrides(decision: Decision) -> Iterator[str]:

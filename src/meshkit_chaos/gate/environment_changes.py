@@ -1,0 +1,75 @@
+"""Compare two versions of an environment file. Pure.
+
+An environment file holds two things: the settings of the system under test, which belong to a build, and the means to measure
+the system and inject faults, which belong to the scenarios. A run for an old build needs the old settings and today's means.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from typing import Final
+
+from meshkit_chaos.gate.demands import RULES
+from meshkit_chaos.scenario.environment import EnvironmentDescription
+
+METRIC_NAMES: Final = "`metrics.names`"
+_CAPABILITIES: Final = ("network", "clock", "disk", "certificates", "tls")
+"""Keys without which some faults or probes are rejected."""
+
+
+def changed_settings(own: EnvironmentDescription, other: EnvironmentDescription) -> tuple[str, ...]:
+    """Return the keys in which ``other`` configures the system differently. Additional members and variables do not count."""
+    changed = [key for key in ("command", "env", "files") if _member_values(own, key) - _member_values(other, key)]
+    changed += (key for key in ("env", "simulated") if getattr(own, key) != getattr(other, key))
+    for key in ("vars", "joined", "binaries"):
+        changed += (f"{key}.{name}" for name, value in getattr(own, key).items() if getattr(other, key).get(name) != value)
+    started = {one.name: (one.command, one.env, one.files) for one in other.dependencies}
+    changed += (
+        f"dependencies.{one.name}" for one in own.dependencies if started.get(one.name) != (one.command, one.env, one.files)
+    )
+    return tuple(dict.fromkeys(changed))
+
+
+def _member_values(environment: EnvironmentDescription, key: str) -> set[object]:
+    values = (getattr(member, key) for member in environment.members)
+    return {frozenset(value.items()) if isinstance(value, dict) else value for value in values}
+
+
+def missing_means(required: EnvironmentDescription, own: EnvironmentDescription, scenario_text: str) -> tuple[str, ...]:
+    """Describe what ``own`` must take from ``required``, so that a scenario file can run in it and the result counts."""
+    missing = list(dict.fromkeys((*_less_strict(required, own), *_less_capable(required, own, scenario_text))))
+    if missing:  # the copied keys may refer to these
+        for key in ("vars", "joined", "secrets"):
+            missing += (f"`{key}.{name}`" for name in getattr(required, key) if name not in getattr(own, key))
+    return tuple(missing)
+
+
+def _less_strict(required: EnvironmentDescription, own: EnvironmentDescription) -> Iterator[str]:
+    keys = {"class_name": "class", "settings": required.kind}
+    for field, rule in RULES[EnvironmentDescription].items():
+        wanted, present = getattr(required, field), getattr(own, field)
+        if not rule(wanted, present):
+            continue
+        if field in ("members", "dependencies"):  # copying the whole key would replace the build's commands
+            names = {one.name for one in present}
+            added = [one.name for one in wanted if one.name not in names]
+            yield f"the added {field} ({', '.join(added)})" if added else f"`metrics` of the {field}"
+        else:
+            yield f"`{keys.get(field, field)}`"
+
+
+def _less_capable(required: EnvironmentDescription, own: EnvironmentDescription, scenario_text: str) -> Iterator[str]:
+    if not scenario_text:
+        return
+    yield from (f"`{key}`" for key in _CAPABILITIES if getattr(required, key) and getattr(required, key) != getattr(own, key))
+    words = set(re.findall(r"[\w-]+", scenario_text)) | set(re.findall(r"\w+", scenario_text))
+    wanted, present = ({port for member in one.members for port in member.ports} for one in (required, own))
+    if (wanted - present) & words:
+        yield "`ports`"
+    if required.metrics is not None and own.metrics is not None:
+        lacks_names = own.metrics.names and (not required.metrics.names or {*required.metrics.names} - {*own.metrics.names})
+        if lacks_names:
+            yield METRIC_NAMES
+        if own.metrics.exposition not in ("", required.metrics.exposition):
+            yield "`metrics.exposition`"

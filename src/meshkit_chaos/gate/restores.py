@@ -1,0 +1,143 @@
+"""Work out which files a checkout of the build needs from a later commit, so that the required scenarios can run in it."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Callable, Iterable, Sequence
+from fnmatch import fnmatchcase
+from functools import cache
+from pathlib import Path
+from typing import Final
+
+from msgspec import structs
+
+from meshkit_chaos.gate.demands import easings, environment_easings
+from meshkit_chaos.gate.environment_changes import changed_settings, missing_means
+from meshkit_chaos.gate.protected import git_text, run_git
+from meshkit_chaos.gate.scenario_files import Defined
+from meshkit_chaos.scenario.environment import EnvironmentDescription
+
+EnvironmentAt = Callable[[str, str], EnvironmentDescription | None]
+"""Loads the environment file at a path and a commit."""
+
+_WORD: Final = re.compile(r"(?:\$\{[^{}\s]+\}|[\w./@+-])+")
+_PLACEHOLDER: Final = re.compile(r"\$\{[^{}\s]+\}")
+
+
+class Restores:
+    """``build`` is the build's full hash, or empty if git does not know it. ``built`` are the build's own scenarios."""
+
+    def __init__(self, build: str, built: Sequence[Defined], environment: EnvironmentAt) -> None:
+        self._build, self._built, self._environment = build, built, environment
+        self._same_file = {(one.file, one.scenario.id): one for one in built}
+        self._same_id = {one.scenario.id: one for one in built}
+        self._text, self._changes, self._means = cache(_text), cache(self._changes_until), cache(self._means_of)
+
+    def planned(self, defined: Sequence[Defined]) -> tuple[Defined, ...]:
+        """Add to each required scenario what a suggested command must restore."""
+        restored = {(one.file, one.commit) for one in defined if self._differs(one)}
+        in_build = {name: one.file for name, one in self._same_id.items()} if self._build else None
+
+        def plan(one: Defined) -> Defined:
+            # Restoring a file from one commit removes the scenarios that another commit added to it.
+            restore = self._differs(one) or any(file == one.file and commit != one.commit for file, commit in restored)
+            files = {one.scenario.id: one.file} if (one.file, one.scenario.id) in self._same_file else in_build
+            one = structs.replace(one, restore=restore, stricter=self._is_stricter(one), in_build=files)
+            return self._with_environment(one, self._own_environment(one))
+
+        return tuple(map(plan, defined))
+
+    def with_env_option(self, one: Defined, path: str) -> Defined:
+        """Plan again for a run with ``--env path``."""
+        required, own = (self._environment(path, commit) for commit in (one.commit, self._build))
+        weaker = required is not None and own is not None and bool(environment_easings(required, own))
+        one = structs.replace(one, environment=path, needs=(), own_environment="", lacks=())
+        one = structs.replace(one, restore=one.restore or weaker, stricter=one.stricter or weaker)
+        return self._with_environment(one, path if own is not None else "")
+
+    def _differs(self, one: Defined) -> bool:
+        own = self._same_file.get((one.file, one.scenario.id))
+        return own is None or (own.scenario, own.environment) != (one.scenario, one.environment) or self._is_stricter(one)
+
+    def _is_stricter(self, one: Defined) -> bool:
+        """Whether a run of the build's own version would not count. A tighter limit can be applied to the measured time."""
+        own = self._same_file.get((one.file, one.scenario.id)) or self._same_id.get(one.scenario.id)
+        if own is None or one.commit == self._build:
+            return False
+        required, present = (self._environment(each.environment, each.commit) for each in (one, own))
+        if required is not None and (present is None or environment_easings(required, present)):
+            return True
+        return any(not easing.objective for easing in easings(one.scenario, own.scenario))
+
+    def _own_environment(self, one: Defined) -> str:
+        """Return the build's file for the system that a scenario tests, or nothing if that system is new."""
+        required = self._environment(one.environment, one.commit)
+        if required is None or one.commit == self._build:
+            return ""
+        earlier = (other.environment for other in self._built if other.scenario.id in (one.scenario.id, one.was))
+        if certain := next((path for path in (one.environment, *earlier) if self._environment(path, self._build)), ""):
+            return certain
+        paths = dict.fromkeys(other.environment for other in self._built)
+        others = {path: own for path in paths if (own := self._environment(path, self._build)) is not None}
+        moved = [path for path in others if not self._environment(path, one.commit)]
+        alike = [path for path, own in others.items() if _same_programs(own, required)]
+        return min((*moved, *alike), key=lambda path: len(environment_easings(required, others[path])), default="")
+
+    def _with_environment(self, one: Defined, own_path: str) -> Defined:
+        if not self._build or one.commit == self._build or not one.restore:
+            return one
+        needs, own_environment, lacks = self._means(one.file, one.commit, one.environment, own_path)
+        return structs.replace(one, needs=needs, own_environment=own_environment, lacks=lacks)
+
+    def _means_of(self, file: str, commit: str, path: str, own_path: str) -> tuple[tuple[str, ...], str, tuple[str, ...]]:
+        """Return ``needs``, ``own_environment`` and ``lacks``. The build's settings of the system are never replaced."""
+        required, own = self._environment(path, commit), self._environment(own_path, self._build)
+        scripts = self._added_files(file, commit)
+        if required is None:
+            return scripts, "", ()
+        if own is None:
+            return (path, *scripts, *self._added_files(path, commit)), "", ()
+        lacks = missing_means(required, own, self._text(file, commit))
+        if lacks:
+            used = self._added_files(own_path, commit, text_at=self._build)  # an optional file would change the system
+            scripts += tuple(name for name in self._added_files(path, commit) if name not in (*used, *scripts))
+        scripts += self._metrics_page(required, commit, unless=scripts) if path == own_path else ()
+        if path == own_path and not lacks:
+            return scripts, "", ()
+        if lacks and Path(path).parent == Path(own_path).parent and not changed_settings(own, required):
+            return (path, *scripts), "", ()
+        return scripts, own_path, lacks
+
+    def _metrics_page(self, required: EnvironmentDescription, commit: str, *, unless: Iterable[str]) -> tuple[str, ...]:
+        """Queries are checked against the saved page, so a newer scenario needs the newer page."""
+        if required.metrics is None or not required.metrics.exposition:
+            return ()
+        page = os.path.normpath(Path(required.path).parent / required.metrics.exposition)
+        return (page,) if page in self._changes(commit) and page not in unless else ()
+
+    def _added_files(self, file: str, commit: str, *, text_at: str = "") -> tuple[str, ...]:
+        """Return the files that a YAML file names and the build lacks, such as the script of a probe or a custom action."""
+        added = [name for name, status in self._changes(commit).items() if status == "A" and name != file]
+        words = {word.removeprefix("${environment.dir}/") for word in _WORD.findall(self._text(file, text_at or commit))}
+        globs = {_PLACEHOLDER.sub("*", word) for word in words}
+        patterns = {os.path.normpath(Path(file).parent / one) for one in globs if one.rpartition("/")[2].strip("*")}
+        wild = [one for one in patterns if "*" in one]
+        found = (name for name in added if name in patterns or any(fnmatchcase(name, one) for one in wild))
+        return tuple(name for name in found if self._environment(name, commit) is None)
+
+    def _changes_until(self, commit: str) -> dict[str, str]:
+        """Map each file that a commit has in another version than the build to git's status letter."""
+        top = git_text(Path(), "rev-parse", "--show-toplevel")
+        options = ("--name-status", "--no-renames", "--no-relative", "--diff-filter=AM", "-z")
+        words = git_text(Path(), "diff", *options, self._build, commit).split("\0")
+        return {os.path.relpath(Path(top, name)): status for status, name in zip(words[::2], words[1::2], strict=False)}
+
+
+def _text(path: str, commit: str) -> str:
+    return run_git(Path(), "cat-file", "blob", f"{commit}:./{path}").stdout.replace(b"\0", b"").decode(errors="replace")
+
+
+def _same_programs(one: EnvironmentDescription, other: EnvironmentDescription) -> bool:
+    programs = [{member.command[:1] for member in environment.members} for environment in (one, other)]
+    return one.kind == other.kind and programs[0] == programs[1]

@@ -1,0 +1,210 @@
+"""A pass must have tested the build's own settings, and the advice for an old build brings everything else that it needs."""
+
+from __future__ import annotations
+
+import shlex
+from pathlib import Path
+
+import pytest
+from command_lines import command
+from gate_repository import git
+from life_model import FAST, MESH, SLOW
+from real_repository import REFS, blocking, decision, imported_run, pushed, start, write
+
+WITH_VARIABLE = MESH % FAST + "vars: {tier: small}\n"
+
+
+def edit(file, old, new):
+    text = Path(file).read_text()
+    assert old in text
+    Path(file).write_text(text.replace(old, new))
+
+
+def move(old, new):
+    Path(new).parent.mkdir(exist_ok=True)
+    git("mv", old, new)
+
+
+def follow(build, *, checkout=""):
+    """Run the first suggested command of each item in a clean checkout. Returns the commands."""
+    lines = [item["commands"][0] for item in decision(build)["items"] if item["commands"]]
+    git("checkout", "-q", "-f", checkout or build)
+    for line in lines:
+        *restores, run = (shlex.split(words)[1:] for words in line.split(" && "))
+        for restore in restores:
+            git(*restore)
+        out = f"results/{len(list(Path('results').glob('*')))}"
+        ran = command(*run, "--out", out)
+        assert ran.code in {0, 1}, ran
+        assert command("history", "import", out).code == 0
+    return lines
+
+
+@pytest.mark.parametrize("where", ["main's tip", "an earlier commit of main", "a moved file", "before the build"])
+def test_a_pass_with_the_settings_of_another_commit_does_not_count(tmp_path, monkeypatch, where):
+    """The build is slow. The suggested run shows it."""
+    fast = start(tmp_path, monkeypatch)
+    Path("mesh.yaml").write_text(MESH % SLOW)
+    build = pushed()
+    if where == "before the build":
+        git("checkout", "-q", fast)
+    else:
+        Path("mesh.yaml").write_text(MESH % FAST)
+        if where == "a moved file":
+            move("mesh.yaml", "lab.yaml")
+            edit("chaos-scenarios.yaml", "mesh.yaml", "lab.yaml")
+        pushed()
+    imported_run(commit=build)
+    if where == "an earlier commit of main":
+        Path("mesh.yaml").write_text(MESH % 4)
+        pushed()
+    assert blocking(build) == {"a": "other-subject"}
+    follow(build)
+    assert blocking(build) == {"a": "failed"}
+
+
+def test_a_pass_from_a_later_checkout_counts_if_the_settings_are_the_same(tmp_path, monkeypatch):
+    """Main has only changed how often it scrapes."""
+    build = start(tmp_path, monkeypatch)
+    edit("mesh.yaml", "500ms", "250ms")
+    pushed()
+    imported_run(commit=build)
+    assert (blocking(build), len(decision(build)["notes"])) == ({}, 1)
+
+
+@pytest.mark.parametrize(("options", "noted"), [(("--var", "tier=big"), True), (("--var", "tier=small"), False), ((), False)])
+def test_the_decision_shows_a_variable_that_differs_from_the_committed_value(tmp_path, monkeypatch, options, noted):
+    """The pass counts, because pipelines name the binary or image under test in that way."""
+    start(tmp_path, monkeypatch)
+    Path("mesh.yaml").write_text(WITH_VARIABLE)
+    pushed()
+    imported_run(*options)
+    found = decision()
+    assert (found["open"], any("--var tier=" in note for note in found["notes"])) == (True, noted)
+
+
+def test_the_decision_shows_settings_that_were_never_committed(tmp_path, monkeypatch, golden):
+    """A pipeline may fill in the file before it runs."""
+    start(tmp_path, monkeypatch)
+    edit("mesh.yaml", "rejoin: 200ms", "rejoin: 100ms")
+    imported_run()
+    assert decision()["open"]
+    assert decision()["notes"][1:] == golden
+
+
+@pytest.mark.parametrize("known_by", ["names: [etcd_server_is_leader]", "exposition: page.txt"])
+@pytest.mark.parametrize("moved", [False, True])
+def test_a_new_scenario_can_use_a_metric_that_main_declared(tmp_path, monkeypatch, known_by, moved):
+    """Without the declaration, the run is rejected."""
+    start(tmp_path, monkeypatch)
+    Path("page.txt").write_text("etcd_server_is_leader 1\n")
+    edit("mesh.yaml", "every: 500ms", f"every: 500ms, {known_by}")
+    build = pushed()
+    imported_run()
+    Path("page.txt").write_text("etcd_server_is_leader 1\netcd_server_has_leader 1\n")
+    Path("mesh.yaml").write_text(Path("mesh.yaml").read_text().replace("is_leader]", "is_leader, etcd_server_has_leader]"))
+    write("a", "new")
+    edit("chaos-scenarios.yaml", "indicators:\n", 'indicators:\n  led: {promql: sum(etcd_server_has_leader), good: ">= 2"}\n')
+    if moved:
+        move("mesh.yaml", "lab.yaml")
+        edit("chaos-scenarios.yaml", "mesh.yaml", "lab.yaml")
+    pushed()
+    follow(build)
+    assert blocking(build) == {}
+
+
+def test_the_advice_restores_the_scripts_that_main_added(tmp_path, monkeypatch):
+    """It leaves alone the files that the environment does not name, and those that the build already has."""
+    start(tmp_path, monkeypatch)
+    Path("tools").mkdir()
+    Path("tools/old.sh").write_text("old")
+    build = pushed()
+    imported_run()
+    for name in ("old.sh", "drain-node-1.sh", "unrelated.sh"):
+        Path("tools", name).write_text("new")
+    lever = '{do: ["${environment.dir}/tools/drain-${member.name}.sh"], check: {command: [tools/old.sh]}}'
+    Path("mesh.yaml").write_text(MESH % FAST + f"named_levers:\n  drain: {lever}\n")
+    pushed()
+    (line,) = decision(build)["items"][0]["commands"]
+    assert shlex.split(line.partition(" && ")[0])[5:] == ["chaos-scenarios.yaml", "mesh.yaml", "tools/drain-node-1.sh"]
+
+
+@pytest.mark.parametrize("later", [FAST, SLOW])
+def test_the_advice_covers_an_environment_that_was_passed_with_env(tmp_path, monkeypatch, later):
+    """Main has since added members to that file, and may have changed its settings."""
+    start(tmp_path, monkeypatch)
+    Path("eu.yaml").write_text(MESH % FAST)
+    build = pushed()
+    imported_run("--env", "eu.yaml")
+    Path("eu.yaml").write_text((MESH % later).replace("count: 3", "count: 5"))
+    pushed()
+    (item,) = decision(build)["items"]
+    assert ("(node-4, node-5) from eu.yaml" in item["remedy"]) == (later == SLOW)
+    if later == FAST:
+        follow(build)
+        assert blocking(build) == {}
+
+
+@pytest.mark.parametrize("change", ["hold: 6s", "hold: 5s"])
+def test_more_runs_use_the_required_scenario_after_its_file_moved(tmp_path, monkeypatch, change):
+    """One run of the required version has passed, and the policy asks for two."""
+    build = start(tmp_path, monkeypatch)
+    Path("chaos-scenarios.yaml").unlink()
+    write("a", file="chaos/all.yaml")
+    edit("chaos/all.yaml", "hold: 5s", change)
+    Path("chaos-gate.yaml").write_text(Path("chaos-gate.yaml").read_text() + "runs: 2\n")
+    pushed()
+    imported_run("--file", "chaos/all.yaml", commit=build)
+    assert blocking(build) == {"a": "too-few-runs"}
+    follow(build)
+    assert blocking(build) == {}
+
+
+@pytest.mark.parametrize("moved", [("chaos-scenarios.yaml",), ("eu.yaml",), ("chaos-scenarios.yaml", "eu.yaml")])
+def test_the_command_for_a_missing_nightly_uses_the_paths_of_main(tmp_path, monkeypatch, moved):
+    """The command runs in a checkout of main, which has moved files since the build."""
+    start(tmp_path, monkeypatch, 'nightly: {cron: "0 2 * * *", grace: 1s, subject: {trigger: nightly}}\n')
+    Path("eu.yaml").write_text(MESH % FAST)
+    build = pushed()
+    imported_run("--env", "eu.yaml")
+    for name in moved:
+        move(name, f"new-{name}")
+    pushed()
+    assert blocking(build) == {"": "nightly-missing"}
+    follow(build, checkout="main")
+    assert blocking(build) == {}
+
+
+def test_each_suggested_command_ends_its_line(tmp_path, monkeypatch):
+    """The advice has two alternatives. The Markdown summary holds both commands whole, however long they are."""
+    start(tmp_path, monkeypatch)
+    git("checkout", "-q", "-b", "feature")
+    write("a", limit=5)
+    pushed()
+    imported_run(branch="feature")
+    check = (
+        "gate",
+        "check",
+        *REFS,
+        "--subject",
+        "commit=HEAD",
+        "--subject",
+        f"note={'x' * 200}",
+        "--subject",
+        f"z={'y' * 200}",
+    )
+    lines = command(*check).out.splitlines()
+    assert sum("meshkit-chaos " in line and "; or" not in line.partition("meshkit-chaos ")[2] for line in lines) == 2
+    assert "approver … |" in command(*check, "--format", "markdown").out
+
+
+def test_a_lost_shard_of_a_file_that_main_moved_gets_a_command(tmp_path, monkeypatch):
+    """Git knows the file's scenarios from the build."""
+    start(tmp_path, monkeypatch)
+    write("a", "b")
+    build = pushed()
+    imported_run("--shard", "1/2")
+    move("chaos-scenarios.yaml", "all.yaml")
+    pushed()
+    follow(build)
+    assert blocking(build) == {}
