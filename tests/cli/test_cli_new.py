@@ -149,7 +149,7 @@ def test_a_document_without_tests_and_defaults_gets_them(tmp_path: Path) -> None
     ended = new("two", *LEADER, "--slo", ONE, "--file", "only.yaml")
     assert ended.code == 0, ended.err
     assert "- id: two\n" in text("only.yaml")
-    assert "\n  steady_state: {for: 2s, indicators: [etcd-server-is-leader]}\n  spread: 10s\n" in text("only.yaml")
+    assert "\n  steady_state: {for: 2s, indicators: [etcd-server-is-leader]}\n  spread: 10s  # " in text("only.yaml")
     assert text("only.test.yaml").startswith("version: 1\nscenarios: only.yaml\n")
     assert command("test", "only.test.yaml").code == 0
 

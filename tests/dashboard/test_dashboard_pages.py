@@ -388,6 +388,14 @@ def test_an_export_writes_through_no_link(tmp_path: Path) -> None:
     assert (elsewhere / "kept.tar.gz").read_bytes() == b"theirs"
 
 
+def test_a_scenario_that_the_policy_does_not_require_is_not_called_blocking() -> None:
+    """The gate is open, and the page explains why it still lists the failure."""
+    held = history(result("pass"), result("fail", scenario="experiment", invocation="I2"))
+    settings = DashboardSettings(project="mesh", policy=policy())
+    shown = text_of(Site(Sources(reader=held, settings=settings, clock=ManualClock(wall_ns=NOW))).page(paths.READINESS))
+    assert ("OPEN" in shown, "Blocking" in shown, "only the scenarios that its policy requires" in shown) == (True, False, True)
+
+
 def test_nothing_is_ready_while_the_gate_is_closed() -> None:
     """All that was tested passed, but a night that was due did not come: no green sign stands over a closed gate."""
     shown = site(history(result("pass", hours=20, modules=("m",))), nightly=True).page(paths.READINESS) or ""

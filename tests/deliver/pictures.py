@@ -14,19 +14,30 @@ import tempfile
 from pathlib import Path
 from typing import Any
 
-from chat_world import OCCASIONS, OWNERS
+from msgspec import structs
+from notify_worlds import Shown, World, routes
 
 from meshkit_chaos.deliver.channels.mail.text import mail_text
-from meshkit_chaos.deliver.channels.teams.card import pinged, teams_card
+from meshkit_chaos.deliver.channels.teams.card import teams_card
+from meshkit_chaos.deliver.message import Message
 
 RENDERER = "node_modules/adaptivecards/dist/adaptivecards.min.js"
-SHOWN = OCCASIONS["first-failure"]
 LIGHT = {"text": "#242424", "soft": "#616161", "page": "#ffffff", "emphasis": "#f5f5f5", "link": "#5b5fc7"}
 DARK = {"text": "#ffffff", "soft": "#adadad", "page": "#292929", "emphasis": "#1f1f1f", "link": "#7f85f5"}
 BACKS = {
     False: {"good": "#e7f2da", "attention": "#fcf4f6", "warning": "#fbf6d9"},
     True: {"good": "#0d2e0d", "attention": "#3b1519", "warning": "#463100"},
 }
+
+
+def first_failure() -> Message:
+    """The message that the product writes when a scenario fails after five passing nights, with a typical finding."""
+    world = World(routes(more="links: {compare: 'https://git.example/compare/{first}...{last}'}"))
+    for day in range(5):
+        world.night(day, Shown("leader-killed"), commit=f"0b1e77d{day}")
+    actions = world.night(5, Shown("leader-killed", "fail"), commit="4f2a91c5")
+    message = next(one.message for one in actions if one.occasion == "first-failure" and one.channel == "chat")
+    return structs.replace(message, lead="one-leader recovered 8–9 s after leader-dies, over the limit of 5 s.")
 
 
 def host(*, dark: bool) -> dict[str, Any]:
@@ -46,7 +57,7 @@ def host(*, dark: bool) -> dict[str, Any]:
 
 def card_page(renderer: str, *, dark: bool) -> str:
     """A page that renders the card as Microsoft's library does."""
-    card = teams_card(SHOWN, people=pinged(SHOWN.mention, OWNERS)).envelope["attachments"][0]["content"]
+    card = teams_card(first_failure()).envelope["attachments"][0]["content"]
     colours = DARK if dark else LIGHT
     button = f"padding:6px 14px;border-radius:4px;border:1px solid {colours['soft']};background:none;color:{colours['text']}"
     return (
@@ -73,8 +84,8 @@ def main(packages: Path, out: Path) -> None:
     renderer = (packages / RENDERER).read_text(encoding="utf-8")
     for dark in (False, True):
         ending = "-dark" if dark else ""
-        photographed(card_page(renderer, dark=dark), out / f"teams-card{ending}.png", dark=dark, size=(620, 530))
-        photographed(mail_text(SHOWN).html, out / f"mail{ending}.png", dark=dark, size=(660, 570))
+        photographed(card_page(renderer, dark=dark), out / f"teams-card{ending}.png", dark=dark, size=(620, 440))
+        photographed(mail_text(first_failure()).html, out / f"mail{ending}.png", dark=dark, size=(660, 480))
 
 
 if __name__ == "__main__":

@@ -211,7 +211,7 @@ def test_instants_are_told_alike() -> None:
     put("other", commit="c0")
     told = check().out
     assert re.search(r"the newest result is for commit=c0, branch=main, from \d{4}-\d\d-\d\d \d\d:\d\dZ\n", told)
-    assert check("--format", "markdown").out.endswith("\nLog head: this decision was not logged\n")
+    assert check("--format", "markdown").out.endswith("\nLog head: none, because no --log file was given\n")
 
 
 def test_a_policy_that_cannot_be_looked_for_is_the_operators() -> None:

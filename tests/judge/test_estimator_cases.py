@@ -52,7 +52,7 @@ def test_two_missing_rounds_are_unknown_and_one_is_not() -> None:
 
 def test_what_is_not_sustained_has_no_upper_end() -> None:
     """Good for less than the settle time, bad, unknown, or not watched for long enough: 'more than'."""
-    for text, why in (("...X....X.", "bad"), ("...X....X", "bad"), ("...X...??", "unknown"), ("...X...", "short")):
+    for text, why in (("...X....X.", "unsettled"), ("...X....X", "bad"), ("...X...??", "unknown"), ("...X...", "short")):
         found = measured(text)
         assert (found.measurement.hi, found.censored) == (None, why), text
 

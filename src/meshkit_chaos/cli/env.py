@@ -202,5 +202,7 @@ def status_command(environment_id: str | None, form: str) -> int:
     if form == "json":
         click.echo(json_text([status.data() for status in told]))
     else:
-        click.echo("\n".join(line for status in told for line in status.lines()) or "no environment is up")
+        click.echo(
+            "\n".join(line for status in told for line in status.lines()) or "no persistent or attached environment is up"
+        )
     return max((status.exit_code for status in told), default=0)

@@ -75,7 +75,8 @@ def preview_command(
             click.echo("\n".join(_lines(action, rendered, why)) + "\n")
         for answer in answers:
             click.echo("\n".join(_answer_lines(answer)))
-    say(f"{counted(len(decided.new), 'message')} would be sent, {len(decided.known)} already queued or sent")
+    earlier = "; messages that were already queued or sent are not repeated (`notify status --all` lists them)"
+    say(f"{counted(len(decided.new), 'message')} would be sent{'' if decided.new else earlier}")
     return 0
 
 
@@ -156,7 +157,7 @@ def _unread(ways: RoutesFile) -> RoutesFile:
 
         def read(self, reference: SecretRef, *, what: str) -> str:
             del reference, what
-            return "https://not-read.invalid/"
+            return "https://placeholder-for-your-secret.invalid/"
 
     return RoutesFile(routing=ways.routing, secrets=Unread(folder=ways.folder), folder=ways.folder)
 

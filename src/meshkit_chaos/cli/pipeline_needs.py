@@ -48,7 +48,7 @@ def _of_settings(found: EnvironmentDescription, settings: PipelineSettings, fold
 
 def _of_the_machine(found: EnvironmentDescription, settings: PipelineSettings) -> Iterator[str]:
     programs = _programs(found)
-    wanted = [("lab", "etcd comes")] if programs & {"etcd"} else []
+    wanted = [("lab", "etcd comes")] if "etcd" in programs else []  # the extra has no /usr/bin/etcd
     wanted += [("network", "its isolated network comes")] if found.network is not None else []
     for extra, comes in wanted:
         if _lacks(settings, extra):
@@ -60,7 +60,8 @@ def _of_the_machine(found: EnvironmentDescription, settings: PipelineSettings) -
         yield f"hosted runners do not allow creating a network unless --install also runs '{_NAMESPACES}'"
     if found.clock and not any("faketime" in line for line in settings.install):
         yield "clock faults do not work on hosted runners unless --install also runs 'sudo apt-get install --yes faketime'"
-    if own := [_with_package(one) for one in sorted(programs - {"etcd"}) if not _is_installed(one, settings)]:
+    names = sorted({Path(one).name for one in programs - {"etcd"}})
+    if own := [_with_package(one) for one in names if not _is_installed(one, settings)]:
         yield (
             f"its members run {', '.join(own)}; install that with --install too, or use --runs-on to choose a runner that "
             "has it"
@@ -83,7 +84,7 @@ def _programs(found: EnvironmentDescription) -> set[str]:
     first = [command[0] for command in commands if command]
     named = {found.vars.get(word.removeprefix("${var.").removesuffix("}"), word) for word in first}
     of_machine = {name for name in named if package_of(name) or not re.search(r"[/$]", name)}
-    return {Path(name).name for name in of_machine if not _EVERYWHERE.fullmatch(name)}
+    return {name for name in of_machine if not _EVERYWHERE.fullmatch(name)}
 
 
 def _is_installed(program: str, settings: PipelineSettings) -> bool:

@@ -27,7 +27,7 @@ _GAP_ROUNDS: Final = 2.5
 LONGEST_SPAN_ROUNDS: Final = 3.5  # of a counter: a server's scrapes of two rounds, and the time that they take
 _SLACK_ROUNDS: Final = 2  # the last round may have been on its way when observation ended
 
-Censored = Literal["", "bad", "unknown", "short"]
+Censored = Literal["", "bad", "unsettled", "unknown", "short"]
 
 
 class Instant(Struct, frozen=True, kw_only=True):
@@ -72,7 +72,8 @@ class Question:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MeasuredInterval:
-    """``censored`` says why there is no upper end: bad instants, unknown ones, or an observation that was too short.
+    """``censored`` says why there is no upper end: the last instant was bad, the good ones after it did not last for the
+    settle time, instants were unknown, or the observation was too short.
 
     ``late_onset``: with flaps allowed, the first disturbance came after the indicator had been good for the settle time.
     """
@@ -258,7 +259,9 @@ def _sustained(window: Sequence[Instant], first: int, question: Question) -> int
 def _why(window: Sequence[Instant], last_doubt: int | None) -> Censored:
     if last_doubt is None:
         return "short"
-    return "bad" if window[last_doubt].state == "bad" else "unknown"
+    if window[last_doubt].state != "bad":
+        return "unknown"
+    return "bad" if last_doubt == len(window) - 1 else "unsettled"
 
 
 def _measurement(window: Sequence[Instant], question: Question, bracket: _Bracket) -> Measurement:

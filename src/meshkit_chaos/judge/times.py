@@ -248,6 +248,13 @@ def _censored_sentence(name: str, act: Act, answer: MeasuredInterval, limit: str
     match answer.censored:
         case "bad":
             return f"{name} had not recovered {at_least(measurement.lo)} after {act.name}, when observation ended ({limit})"
+        case "unsettled" if not measurement.lo:
+            return f"observation ended before {name} had stayed good for the settle time after {act.name} ({limit})"
+        case "unsettled":
+            return (
+                f"{name} took {more} to recover after {act.name}; it was good when observation ended, but had not stayed good "
+                f"for the settle time ({limit})"
+            )
         case "unknown":
             return (
                 f"{name} took {more} to recover after {act.name}; the exact time is unknown, because later samples are "

@@ -85,4 +85,4 @@ def logged(entry: LogEntry) -> str:
 
 
 def log_line(decision: Decision) -> str:
-    return decision.log_head or "this decision was not logged"
+    return decision.log_head or "none, because no --log file was given"

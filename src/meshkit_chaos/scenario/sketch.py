@@ -79,7 +79,7 @@ class Sketch:
             names = ", ".join(dict.fromkeys(demand.indicator for demand in self.demands))
             lines.append(f"  steady_state: {{for: 2s, indicators: [{names}]}}")
         if spread:
-            lines.append(f"  spread: {SPREAD}")
+            lines.append(f"  spread: {SPREAD}  # each run injects the fault at another time within this window")
         if (count := int(self.target.get("count", "1"))) > 1:
             lines.append(f"  blast_radius: {{members: {count}}}")
         lines += ["  steps:", f"    - {{fault: {self.fault}, target: {{{target}}}{more}}}", "  objectives:"]
