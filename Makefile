@@ -32,8 +32,9 @@ ci: $(VENV)/.ci check  ## Also a sample of each slow suite.
 	$(MAKE) --jobs 2 --keep-going lab rest
 	$(MAKE) punctual
 
-nightly:  ## Every slow test, and every example of the property tests. It takes hours.
+nightly:  ## Every slow test, every example of the property tests, and the benchmarks. It takes hours.
 	$(MAKE) ci CHOSEN="(nightly or not nightly)" EXAMPLES=all
+	$(MAKE) bench
 
 quick: $(VENV)/.dev  ## The fast tests alone.
 	$(BIN)/python -m pytest $(BY_FILE) -m "not slow" $(FILES)

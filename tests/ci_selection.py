@@ -12,10 +12,11 @@ TESTS = Path(__file__).parent
 
 SAMPLES: dict[str, int | tuple[str, ...]] = {
     "campaign/test_several_leaders.py::test_each_shard_has_a_leader_of_its_own": 3,
-    "cli/test_cli_new.py::test_metrics_that_no_world_exports_are_told": 3,
+    "cli/test_cli_new.py::test_metrics_that_no_world_exports_are_told": 1,
     "conformance/test_conformance_network.py::test_every_fault_of_links_keeps_the_rules_on_real_ones": 17,
     "containers/test_compose_crashes.py::test_a_deployed_project_is_removed_after_any_blow": 2,
     "culprit/test_culprit_real_meshes.py::test_a_search_that_is_killed_again_and_again_comes_to_its_end": 0,
+    "culprit/test_culprit_search.py::test_answers_given_with_95_percent_are_right_that_often": 1,
     "dashboard/test_dashboard_browser.py::test_every_page_is_whole_in_a_browser": 11,
     "deliver/test_deliver_storm.py::test_a_storm_in_postgresql": 0,
     "deliver/test_ticket_storms.py::test_a_broken_network_neither_loses_nor_doubles_at_many_seeds": 1,
