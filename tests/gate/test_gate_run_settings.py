@@ -208,3 +208,17 @@ def test_a_lost_shard_of_a_file_that_main_moved_gets_a_command(tmp_path, monkeyp
     pushed()
     follow(build)
     assert blocking(build) == {}
+
+
+def test_the_advice_uses_the_current_id_after_a_pass_with_other_settings(tmp_path, monkeypatch):
+    """Main renamed the scenario after that pass."""
+    start(tmp_path, monkeypatch)
+    Path("mesh.yaml").write_text(MESH % SLOW)
+    build = pushed()
+    Path("mesh.yaml").write_text(MESH % FAST)
+    pushed()
+    imported_run(commit=build)
+    write("z", more="    was: a\n")
+    pushed()
+    follow(build)
+    assert blocking(build) == {"z": "failed"}

@@ -37,8 +37,8 @@ def answer(
         forms = replace(forms, recorded=cache(forms.recorded))
         if (files := forms.files(next(iter(branches_of(evidence, policy, subject)), ""))) is not None:
             evidence = gather(reader, policy, subject, now=now, files=files)  # the first pass found the build's branch
-        evidence = of_its_branch(evidence, reader, policy, subject, forms)
         evidence = with_run_settings(evidence, policy, forms)
+        evidence = of_its_branch(evidence, reader, policy, subject, forms)
         evidence = with_easings(evidence, reader, policy, subject, forms)
         evidence = with_same_builds(evidence, reader, policy, subject, forms)
     return decide(policy, evidence, subject=subject, now=now, overrides=overrides, checked=checked)

@@ -38,7 +38,8 @@ def with_run_settings(evidence: Evidence, policy: Policy, forms: Forms) -> Evide
                 tested[name] = tuple(one for one in tested[name] if one not in dropped)
                 trail[name] = tuple(sorted(_once((*dropped, *trail.get(name, ()))), key=lambda one: one.at, reverse=True))
                 keys = listed(changed_settings(own, _without_options(ran, own)))
-                misplaced[name] = f"its pass used {ran.path} of commit {commit[:12]}, which differs from this build's in {keys}"
+                used = f"{os.path.normpath(ran.path)} of commit {commit[:12]}"
+                misplaced[name] = f"its passing run used {used}, which has other settings than this build: {keys}"
             else:
                 for difference in _differences(own, ran):
                     notes.setdefault(difference, []).append(name)
