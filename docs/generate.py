@@ -147,7 +147,7 @@ def journal_page() -> str:
 
 
 _JOURNAL_OPENING: Final = """`journal.jsonl` is the append-only record of one run, with one JSON object per line.
-The verdict is computed only from the journal and the run's sample blocks.
+The verdict is computed only from the journal and the metric samples that the run stored.
 
 ```json
 {"seq":17,"t":2771988479026,"event":{"kind":"fault.injected","node":"leader-dies"}}
@@ -228,8 +228,8 @@ def faults_page() -> str:
     parts = [_MADE, "# Fault reference\n", _FAULTS_OPENING]
     parts.extend(_fault(fault) for fault in CATALOGUE.values())
     parts.append(
-        "## Actions\n\nActions are called `levers` in YAML. `plan` rejects a fault if the environment lacks one of its "
-        "actions.\n"
+        "## Actions\n\nActions are called `levers` in YAML. `meshkit-chaos plan` rejects a fault that needs an action "
+        "that the environment does not support.\n"
     )
     rows = [f"| `{call.__struct_config__.tag}` | {_cell(_prose(_own(call)))} |" for call in event_types(levers.LeverCall)]
     parts.append(_table("| action | meaning |", rows))
@@ -316,7 +316,8 @@ the same labels inside a subquery, even at different steps.
 the two cases in which a result is stricter than in Prometheus.
 
 An indicator must be a single number. If a query returns no series, several series or NaN, the sample is *unknown*, and an
-unknown sample never counts as good. A sample is also unknown if the query ignores a series that is NaN or missing. See
+unknown sample never counts as good. A sample is also unknown if one of the query's input series is NaN or has disappeared, even
+if the query still returns a number. See
 [missing series and NaN](evaluation.md#missing-series-and-nan).
 """
 

@@ -25,7 +25,7 @@ from meshkit_chaos.faults import CATALOGUE
     [
         (MESH.replace("files: [compose.yaml]", "profiles: [a]"), "expected one of files and project, got neither"),
         (MESH.replace("replicas: 3", "replica: 3"), "did you mean"),
-        (MESH.replace("{web: 8080, gossip: 7946}", "[web]"), "the ports of kind: compose need numbers"),
+        (MESH.replace("{web: 8080, gossip: 7946}", "[web]"), "kind compose, ports need numbers"),
         (MESH + "env: {DATA: '${member.dir}'}", "member.dir"),
         (MESH + "network: isolated", "is not supported by kind: compose"),
         (MESH + "dependencies: [{name: node-1}]", "'node-1' is listed twice"),

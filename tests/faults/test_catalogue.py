@@ -230,7 +230,7 @@ def test_a_ramp_goes_straight(parameter: Parameter, first: str | float, last: st
 def test_limits_are_told_in_their_units(golden) -> None:
     """Whoever is over a limit reads it as it would be written."""
     delay = next(one for one in CATALOGUE["latency"].parameters if one.name == "delay")
-    assert delay.reason_against("2m") == "2m is above 1m"
+    assert delay.reason_against("2m") == "2m is above the maximum of 1m"
     assert delay.limits == "1ms to 1m"
     rate = next(one for one in CATALOGUE["bandwidth"].parameters if one.name == "rate")
     assert rate.reason_against("1kbit") == golden

@@ -208,7 +208,7 @@ def _shorten(place: _Place, window: str) -> bool:
 
 _FORMS: Final[dict[str, Edit]] = {
     r"did you mean '?(.+?)'?\?": _respell,
-    r"did you mean \S+, or: (.*)": _write,
+    r"did you mean \S+ If not, add (.*)": _write,
     r"aggregate it: (.+)": _aggregate,
     r"use a range of at most (\S+)": _shorten,
     r"write at (?:least|most) (\S+)": _write,

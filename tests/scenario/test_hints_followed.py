@@ -25,24 +25,20 @@ DECISIONS: Final = (
     r"(valid here|known|active at this point|probes|roles|members|fault steps|there are): .*",
     r"use only one of them|set both|use it, or delete it|remove the (key|item), or write its value",
     r"rename (one of them|it)|give one of them an `id`|list each member once|put each document in its own file",
-    r"write the keys out, or put them under `defaults:`|use names, count or share",
+    r"write the keys out, or put them under `defaults:`|select the targets with .*",
     r"add `promql:`, `alert:` or `probe:`|repeat fewer times, or split the scenario|scrape them directly: .*",
-    r"set `regression: on` in the requirements that should be.*",
+    r"set `regression: on` in the requirements that should be.*|no template is available .*",
     # what the scenario is to say: nobody else knows
     r"add `send` and `expect` to the `tcp` check .*",
     r"set 'expect' to a string that the response must contain|.*sha256sum.*",
     r"use lower-case letters, digits and '-'.*|.*letters, digits and '_'.*|for a binary protocol, .*",
     (
-        r"use a smaller share|long-running clients: .*|also route .*|issue trackers do not accept .*"
+        r"use a smaller share|add a long-running client .*|also route .*|issue trackers do not accept .*"
         r"|.* two hexadecimal digits, .*|write less.*|change `good:` or "
         "the query|move the comparison from the query.*|remove `informational` from one of them"
     ),
     r"overlap fewer faults, or raise blast_radius|raise `timeout`, or shorten the holds and waits|raise .*",
-    (
-        r"choose a different final value|ramp a duration, a share, a rate or a number|restart has no parameters|"
-        r"remove it, or use "
-        "`when`"
-    ),
+    r"choose a different final value|ramp a duration, a share, a rate or a number|restart has no parameters",
     r"\w+ `network: isolated` .*",
     (
         r"choose another id|add the channel to a route, or remove it|add it to the `occasions` of a route|this URL supports no "

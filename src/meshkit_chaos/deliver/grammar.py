@@ -21,7 +21,9 @@ Pairs = Annotated[dict[Line, Line], Field(min_length=1)]
 
 
 class RouteText(Strict):
-    """Selects the notifications for some channels. Every condition must match, and a list matches if any of its values does."""
+    """A route sends matching notifications to the channels in ``to``. A notification must match every condition of the route.
+    A condition that lists several values needs only one of them to match.
+    """
 
     id: Identifier = needed(
         "The name of the route. Each message records the route that it was sent by.", examples=["release-blockers"]

@@ -147,13 +147,15 @@ Membership = Literal["", "in", "out", "unknown"]
 
 
 class MemberState(Struct, frozen=True, kw_only=True):
-    """The observed state of a member. All fields except ``identity`` and ``counts`` are part of its fingerprint.
+    """The observed state of a member. All fields except ``identity`` and ``counts`` form its fingerprint, which is compared
+    before the first fault and after the rollback to detect leftover changes.
 
     ``identity`` changes when the process is replaced (for local processes, it is the pid and start time). The digests are those
     of the running executable and of its command and configuration; they are empty while the member is down. ``layers``: the
-    names of the link policies on the member's outgoing packets, in alphabetical order. ``counts``: packet counts for each of
-    these policies. ``membership``: unknown if no running member returned the member list. ``conditions``: the active resource
-    limits and similar faults, such as a CPU limit or a shifted clock, by name.
+    names of the link policies (network fault rules) on the member's outgoing packets, in alphabetical order. ``counts``: packet
+    counts for each of these policies. ``membership``: whether the cluster's member list includes this member; unknown if no
+    running member returned the list. ``conditions``: the active resource limits and similar faults, such as a CPU limit or a
+    shifted clock, by name.
     """
 
     up: bool

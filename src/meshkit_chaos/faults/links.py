@@ -26,8 +26,8 @@ class LinkPolicy(Struct, frozen=True, kw_only=True):
     consecutive lost packets (Gilbert model); 1 means that losses are independent. ``duplicate``, ``reorder`` and ``corrupt``
     are shares of packets. A reordered packet skips the ``delay``, which must be set, and so overtakes other packets. ``rate``
     is in bits of IP packets per second, or 0 for no limit. ``only`` selects the packets that the policy applies to. If it
-    selects a port, ``port`` is the name of that port on the members ``port_of``. With ``in_order``, a delayed packet is never
-    overtaken. The same ``seed`` affects the same packets in the same way.
+    selects a port, ``port`` is the name of that port, and ``port_of`` lists the members that own it. With ``in_order``, a
+    delayed packet is never overtaken. ``seed`` makes the random choice of packets repeatable.
     """
 
     cut: bool = False
@@ -80,7 +80,8 @@ def beyond_netem(policy: LinkPolicy) -> str:
 
 
 class PacketCounts(Struct, frozen=True, kw_only=True):
-    """Counts of a member's packets since a link policy was applied. A count is None if the environment cannot measure it.
+    """Counts of a member's packets since a link policy (the rules of a network fault) was applied. A count is null if the
+    environment cannot measure it.
 
     ``seen``: packets that the policy applied to. ``dropped``: packets that were cut off, lost, or over the rate limit.
     ``delayed``: packets that were held back by the delay or by the rate limit.

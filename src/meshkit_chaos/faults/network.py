@@ -175,7 +175,7 @@ def _overtaking(aim: Aim) -> LinkPolicy:
     return LinkPolicy(reorder=aim.ratio("share"), delay=aim.duration("delay"))
 
 
-_IN_FORCE: Final = (lambda _: None, "the fault is active on the member's links")
+_IN_FORCE: Final = (lambda _: None, "its network rules are in place on the member's links")
 """Members that say little meet it later: what their packets suffered is asked before it is undone."""
 
 

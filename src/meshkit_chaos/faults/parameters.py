@@ -157,9 +157,9 @@ class Parameter:
         except ValueError as error:
             return str(error)
         if self.minimum is not None and number < self.minimum:
-            return f"{_shown(value)} is below {self.written(self.minimum)}"
+            return f"{_shown(value)} is below the minimum of {self.written(self.minimum)}"
         if self.maximum is not None and number > self.maximum:
-            return f"{_shown(value)} is above {self.written(self.maximum)}"
+            return f"{_shown(value)} is above the maximum of {self.written(self.maximum)}"
         return None
 
     def written(self, number: float) -> str:

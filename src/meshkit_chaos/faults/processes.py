@@ -168,7 +168,8 @@ MEMBERSHIP_SURGE: Final = Fault(
     kind="membership-surge",
     summary="Replace the targets one at a time, as autoscaling does. Each target leaves the cluster's member list and loses "
     "its data. After the hold, it joins again as a new member. Only one target is out at a time, so a blast radius of one "
-    "member is enough. Set the rate with `hold`, `pause` and `repeat`.",
+    "member is enough. `hold` sets how long each target is out, and `pause` the wait before the next one leaves. "
+    "Use a `repeat` step for several rounds.",
     inject=each(Leave),
     revert=each(Join),
     pulls=("leave",),

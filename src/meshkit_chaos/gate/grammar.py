@@ -83,7 +83,9 @@ class AlternativeText(Strict):
 
 
 class BaselineText(Strict):
-    """The earlier runs that a build is compared with. They have the same scenario and the same environment class."""
+    """The earlier runs that a build is compared with. Only runs of the same scenario in the same environment class (name, kind,
+    size and platform of the environment) are used.
+    """
 
     subject: Pairs = needed(
         "The subject labels that a run must have to be part of the baseline.", examples=[{"branch": "main"}]
@@ -111,7 +113,9 @@ class BaselineText(Strict):
 
 
 class RegressionText(Strict):
-    """How a build is compared with earlier releases. The tests are exact, so the stated false alarm rate is an upper bound."""
+    """How a build is compared with earlier releases. The comparison uses exact statistical tests, so the false alarm rate is at
+    most ``false_alarms``.
+    """
 
     false_alarms: SomeShare | None = key(
         "The maximum false alarm rate for each objective of an unchanged scenario, provided that the test environment does "
@@ -165,7 +169,9 @@ class FailuresText(Strict):
 
 
 class RequirementText(Strict):
-    """The scenarios that a release must pass. Each key narrows the selection. An id without a glob is always required."""
+    """The scenarios that a release must pass. A scenario is selected if it matches all the filters that you set. A scenario
+    that ``scenarios`` lists by its exact id is required even if it does not match the other filters.
+    """
 
     id: Identifier = needed("The name of the requirement.", examples=["leadership"])
     scenarios: Names | None = key(

@@ -23,7 +23,8 @@ def simulated(binaries: Mapping[str, str]) -> bool:
 class BinaryFacts(Struct, frozen=True, kw_only=True):
     """The result of inspecting one executable file.
 
-    ``class``: the kind of program, based on the listed ``evidence``. ``refusals``: why it is not native; empty if it is.
+    ``class``: the kind of program, based on the listed ``evidence``. ``refusals``: the reasons why the file does not count as
+    native (compiled ahead of time to machine code); empty for a native file.
     ``toolchain``: ``dotnet``, ``go``, ``rust``, ``graalvm``, ``c or c++``, or empty if unknown. ``platforms``: runtime
     identifiers such as ``linux-x64``. ``linked``: the libraries that it links to. ``digest``: the SHA-256 of the file.
     ``sbom``: the SHA-256 of its software bill of materials. ``path``: the path as it was given. ``name``: its name in the

@@ -73,8 +73,8 @@ class PhaseEntered(Event, frozen=True, kw_only=True, tag="phase.entered"):
 
 
 class DeployIntended(Event, frozen=True, kw_only=True, tag="deploy.intended"):
-    """Members are about to be started with ``marker``, in the temporary directory ``data``. To undo this, stop every marked
-    process and remove the directory.
+    """Members are about to be started in the temporary directory ``data``. Their processes are tagged with ``marker``, so that
+    they can be found after a crash. To undo the deployment, stop every tagged process and remove the directory.
     """
 
     marker: str
@@ -114,8 +114,8 @@ class PrerequisiteChecked(Event, frozen=True, kw_only=True, tag="prerequisite.ch
 
 
 class SteadyStateChecked(Event, frozen=True, kw_only=True, tag="steady-state.checked"):
-    """A baseline ended. The entry records whether one indicator was good in every sample. If the baseline restarted, the last
-    entry counts.
+    """The baseline phase ended. ``held`` is whether ``indicator`` was good in every sample of that phase. If the baseline was
+    restarted, only the last entry for each indicator counts.
     """
 
     indicator: str
@@ -138,8 +138,8 @@ class TargetResolved(Event, frozen=True, kw_only=True, tag="target.resolved"):
 
 
 class FaultIntended(Event, frozen=True, kw_only=True, tag="fault.intended"):
-    """A fault is about to be injected. ``undo`` lists the actions that revert it. At ``deadline``, the watchdog reverts it in
-    any case.
+    """A fault is about to be injected. ``undo`` lists the actions that revert it. If the fault is still active at
+    ``deadline``, the watchdog process reverts it.
     """
 
     node: str
@@ -151,8 +151,8 @@ class FaultIntended(Event, frozen=True, kw_only=True, tag="fault.intended"):
 
 
 class FaultInjected(Event, frozen=True, kw_only=True, tag="fault.injected"):
-    """All actions of an injection were acknowledged. Restarted members started running between ``starting`` and ``running``,
-    and may not be ready yet.
+    """All actions that inject a fault have completed. If they restarted members, the new processes started between the
+    timestamps ``starting`` and ``running``, and may not be ready yet.
     """
 
     node: str
@@ -161,8 +161,8 @@ class FaultInjected(Event, frozen=True, kw_only=True, tag="fault.injected"):
 
 
 class AdjustIntended(Event, frozen=True, kw_only=True, tag="adjust.intended"):
-    """An active fault is about to be changed according to its ramp. Its undo actions, recorded in ``fault.intended``, stay
-    the same.
+    """A parameter of an active fault is about to be changed by one step of its ``ramp``. The actions that revert the fault,
+    recorded in ``fault.intended``, stay the same.
     """
 
     node: str
@@ -184,7 +184,9 @@ class FaultFailed(Event, frozen=True, kw_only=True, tag="fault.failed"):
 
 
 class EffectObserved(Event, frozen=True, kw_only=True, tag="effect.observed"):
-    """Whether the fault took effect on one member (``bit``), observed independently of the action that injected it."""
+    """The result of checking a fault's effect on one member, independently of the action that injected the fault. ``bit`` is
+    true if the fault took effect.
+    """
 
     node: str
     member: str
@@ -200,8 +202,8 @@ class RevertIntended(Event, frozen=True, kw_only=True, tag="revert.intended"):
 
 
 class RevertDone(Event, frozen=True, kw_only=True, tag="revert.done"):
-    """A fault was reverted. Restarted members started running between ``starting`` and ``running``, and may not be ready yet.
-    Both are null if this was not observed.
+    """A fault was reverted. If the revert restarted members, the new processes started between the timestamps ``starting`` and
+    ``running``, and may not be ready yet. Both timestamps are null if no start was observed.
     """
 
     node: str
@@ -267,7 +269,7 @@ class RollbackStarted(Event, frozen=True, kw_only=True, tag="rollback.started"):
 
 
 class RollbackFinished(Event, frozen=True, kw_only=True, tag="rollback.finished"):
-    """The rollback has finished. ``left`` lists the plan nodes of injections that could not be reverted."""
+    """The rollback has finished. ``left`` lists the ids of the injections that could not be reverted."""
 
     left: tuple[str, ...]
 
@@ -302,9 +304,9 @@ class SamplesFlushed(Event, frozen=True, kw_only=True, tag="samples.flushed"):
 class SourceDescribed(Event, frozen=True, kw_only=True, tag="source.described"):
     """A description of the metrics server behind ``source``, as that server reported it.
 
-    ``range_boundaries``: whether its range selectors include a sample at their start. ``offset``: its clock minus the runner's
-    clock, in ns, with an uncertainty of ``error``. Sample times are widened by that uncertainty. ``every`` and ``lag``: the
-    values from the environment file, in ns.
+    ``range_boundaries``: whether the server's range selectors include a sample exactly at the start of the range. ``offset``:
+    the server's clock minus the clock of meshkit-chaos, in ns. ``error``: the uncertainty of that offset, which is added to the
+    uncertainty of each sample's time. ``every`` and ``lag``: the settings of the same name in the environment file, in ns.
     """
 
     source: str
@@ -321,8 +323,8 @@ class SourceDescribed(Event, frozen=True, kw_only=True, tag="source.described"):
 class MetricMissing(Event, frozen=True, kw_only=True, tag="metric.missing"):
     """A metrics source has no series for a metric that an indicator reads. ``near`` lists similar metric names.
 
-    ``others`` lists Prometheus targets that have the metric but are not members, and how to select them. ``matcher`` is set if
-    the members have the metric, but a label matcher in the query excludes all of its series. It names that label matcher.
+    ``others`` lists Prometheus targets that have the metric but are not members, and how to select them. ``matcher`` is the
+    label matcher in the query that excludes all of the members' series of the metric, or empty if there is no such matcher.
     """
 
     source: str

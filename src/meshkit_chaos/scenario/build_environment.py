@@ -94,11 +94,13 @@ def _lint_secrets(text: EnvironmentText, at: At) -> None:
     secrets = text.secrets or {}
     for name in secrets:
         if name in (text.vars or {}):
-            at.below("secrets", name).say("MC129", f"{name} is also a variable", hint="rename one of them", of_key=True)
+            at.below("secrets", name).say(
+                "MC129", f"{name} is defined under both `secrets` and `vars`", hint="rename one of them", of_key=True
+            )
     for name, default in (text.vars or {}).items():
         if any(reference.startswith("secret.") for reference in references(default)):
             message = "the values of variables are recorded in the results, so a variable cannot contain a secret"
-            at.below("vars", name).say("MC129", message, hint="use ${secret.…} itself")
+            at.below("vars", name).say("MC129", message, hint="use ${secret.…} directly where the value is needed")
     url = (text.metrics.url if text.metrics is not None else None) or ""
     if any(reference.startswith("secret.") for reference in references(url)):
         hint = "serve the metrics on a separate address that needs no secret"

@@ -214,7 +214,7 @@ def _facts(query: str, *, text: IndicatorText, at: At, around: Surroundings) -> 
     lint_matchers(facts.query, around.environment, around.exported, at=at)
     if text.kind == "event" and text.alert is None and not facts.counter:
         hint = f"write {min(facts.metrics)}" if facts.metrics else "use a single metric"
-        at.say("MC112", "an event indicator needs a plain counter", hint=hint)
+        at.say("MC112", "an indicator with `kind: event` needs a plain counter, without functions or operators", hint=hint)
     return facts
 
 
@@ -265,5 +265,9 @@ def _probe(name: str, text: ProbeText, *, at: At, around: Surroundings) -> Probe
 def _lint_place(client: str, environment: EnvironmentDescription, *, at: At) -> None:
     clients = [one.name for one in environment.clients if not one.once]
     if client not in clients:
-        hint = at.meant(client, clients) or f"long-running clients: {', '.join(clients) or 'none'}"
+        hint = at.meant(client, clients) or (
+            f"long-running clients: {', '.join(clients)}"
+            if clients
+            else "add a long-running client under `clients`, or remove `from`"
+        )
         at.say("MC139", f"{environment.name} has no client {client!r} to probe from", hint=hint)

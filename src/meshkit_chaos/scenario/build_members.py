@@ -99,7 +99,7 @@ def lint_member_keys(text: EnvironmentText, description: EnvironmentDescription,
 def lint_ports(text: EnvironmentText, description: EnvironmentDescription, at: At, *, numbered: bool) -> None:
     """``numbered``: the kind's ports have their numbers in the document; otherwise free ones are found."""
     hint = "write ports: {client: 2379}" if numbered else "write ports: [client]; free port numbers are chosen automatically"
-    said = f"the ports of kind: {text.kind} {'need numbers' if numbered else 'cannot have numbers'}"
+    said = f"in an environment of kind {text.kind}, ports {'need numbers' if numbered else 'cannot have numbers'}"
     for place, ports in ((at, text.ports), *((place, one.ports) for place, one, _ in own_texts(text, description, at))):
         if ports and isinstance(ports, dict) != numbered:
             place.below("ports").say("MC122", said, hint=hint)

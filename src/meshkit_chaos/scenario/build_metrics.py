@@ -108,7 +108,12 @@ def _lint_own_keys(text: MetricsText, at: At) -> None:
     for name in ("every", "timeout"):
         if getattr(text, name) is not None:
             hint = f"move it under `{inside}`"
-            at.below(name).say("MC130", f"`{name}` applies only to `url` here", hint=hint, of_key=True)
+            at.below(name).say(
+                "MC130",
+                f"`metrics.{name}` applies only to direct scraping with `metrics.url`, but this file uses `{inside}`",
+                hint=hint,
+                of_key=True,
+            )
 
 
 def _lint_server(text: MetricsText, external: ExternalMetrics, *, at: At, known: TemplateValues) -> None:
@@ -126,7 +131,7 @@ def _lint_server(text: MetricsText, external: ExternalMetrics, *, at: At, known:
         )
     lint_template(external.member_value, at=at.below("member_value"), known=known)
     if "${member." not in external.member_value:
-        message = f"{external.member_value!r} is the same for all members"
+        message = f"the label value {external.member_value!r} is the same for all members, so it cannot identify a member"
         at.below("member_value").say("MC130", message, hint="write ${member.name}, or ${member.host}:${member.port.…}")
     if not _LABEL.fullmatch(external.member_label):
         at.below("member_label").say(
@@ -135,7 +140,10 @@ def _lint_server(text: MetricsText, external: ExternalMetrics, *, at: At, known:
     _lint_select(external.select, at=at.below("select"))
     if external.tenant and external.flavour != "mimir":
         at.below("tenant").say(
-            "MC130", f"{external.flavour} does not support tenants", hint="write flavour: mimir", of_key=True
+            "MC130",
+            f"`tenant` is not supported with flavour: {external.flavour}",
+            hint="write flavour: mimir, or remove `tenant`",
+            of_key=True,
         )
     lint_tls(external.access.tls, at=at.below("tls"))
     if external.access.basic is not None and external.access.bearer is not None:

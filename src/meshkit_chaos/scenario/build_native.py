@@ -29,7 +29,11 @@ def lint_command(arguments: tuple[str, ...], *, at: At, known: TemplateValues, b
             lint_template(argument, at=place, known=replace(known, binaries=binaries))
         else:
             hint = 'command: ["${binary.NAME}", …]'
-            place.say("MC141", "a binary reference must be the whole first argument of the command", hint=hint)
+            place.say(
+                "MC141",
+                "${binary.NAME} is allowed only as the first item of the command, with no other text in that item",
+                hint=hint,
+            )
 
 
 def lint_binaries(description: EnvironmentDescription, at: At) -> None:

@@ -85,7 +85,9 @@ def _expects_something(text: ExpectedText, *, at: At) -> None:
     if not text.model_fields_set - {"moments"}:
         at.say("MC206", "the test has no expectation", hint="add `expect: pass`")
     if text.objective and text.verdict is None:
-        at.below("objective").say("MC206", "`objective` needs a `verdict`", hint="add `verdict: fail`", of_key=True)
+        at.below("objective").say(
+            "MC206", "the test names an `objective`, but not the `verdict` to expect", hint="add `verdict: fail`", of_key=True
+        )
 
 
 def _expected(text: ExpectedText) -> Expected:

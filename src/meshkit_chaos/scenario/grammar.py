@@ -180,7 +180,7 @@ class WaitText(Strict):
 
 
 class WhenText(Strict):
-    """A condition to wait for before the fault is injected: an indicator is good, or bad."""
+    """Delays the injection of a fault until an indicator is good (or, with ``is: bad``, until it is bad)."""
 
     until: Line = needed("The indicator to wait for.")
     state: Literal["good", "bad"] | None = key("The state of the indicator to wait for.", UntilStep.state, alias="is")
@@ -311,7 +311,9 @@ class GuardRailText(Strict):
 
 
 class RepeatsText(Strict):
-    """How often to run the scenario. It fails after ``fail_at`` failures, and passes after ``up_to - fail_at + 1`` passes."""
+    """How often to run the scenario: at most ``up_to`` times. The scenario fails once ``fail_at`` runs have failed, and passes
+    once so many runs have passed that this can no longer happen.
+    """
 
     up_to: Whole | None = key("The maximum number of runs.", Repeats.up_to)
     fail_at: Whole | None = key("The number of failed runs at which the scenario fails.", Repeats.fail_at)

@@ -18,7 +18,7 @@ from meshkit_chaos.slo import Duration
 def _renewed_in_time(renewed: Duration, beside: dict[str, Any]) -> Duration:
     lasting = beside.get("lasting")
     if lasting is not None and renewed >= lasting:
-        said = f"a lease of {lasting} would expire before it is renewed after {renewed}"
+        said = f"the lease lasts {lasting} and is renewed only after {renewed}, so it would expire first"
         raise PydanticCustomError("quantity", "{said}", {"said": said, "hint": f"write {Duration(lasting.ns // 2)}"})
     return renewed
 

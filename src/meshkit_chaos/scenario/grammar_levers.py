@@ -15,7 +15,7 @@ from meshkit_chaos.scenario.grammar_values import Span, key, needed
 
 
 class NamedLeverText(Strict):
-    """A custom action. The ``lever`` fault runs it and later undoes it. An action without ``undo`` is run by ``act``."""
+    """A custom action. Run it with ``fault: lever``, which later undoes it, or with ``fault: act`` if it has no ``undo``."""
 
     do: ArgumentList = needed(
         "The command that applies the action, as a list of arguments (no shell). May contain templates.",

@@ -48,7 +48,9 @@ class MembershipListText(MembershipCallText):
 
 
 class MembershipText(Strict):
-    """How members leave and join. A rejected request is retried on any running member until ``within`` has passed."""
+    """The API requests that remove a member from the cluster and add it again. A rejected request is retried on any running
+    member until the ``within`` timeout expires.
+    """
 
     list: MembershipListText = needed("How to read the cluster's own list of members.")
     add: MembershipCallText = needed("The request that adds a member to the list, before the member is started without data.")

@@ -226,7 +226,7 @@ def _series_form(value: Any) -> str | None:
     return TAG_MARK + (found or "bad")
 
 
-_SERIES_SAID = "a series is a mapping with good and bad, good and steps, leader and others, or rises"
+_SERIES_SAID = "a simulated series is a mapping with the keys {good, bad}, {good, steps}, {leader, others} or {rises}"
 SeriesText = Annotated[
     Annotated[FollowsText, Tag(TAG_MARK + "bad")]
     | Annotated[StepsText, Tag(TAG_MARK + "steps")]

@@ -74,10 +74,13 @@ def _lint_itself(draft: Draft, first: dict[str, Draft]) -> None:
         draft.place("repeats").say("MC123", message, hint=f"write up_to: {scenario.repeats.fail_at} or more")
     elif scenario.repeats.up_to > 1 and not draft.says("spread") and _strikes(draft):
         message = (
-            f"all {scenario.repeats.up_to} runs inject at the same point in your system's periodic cycles, such as a lease"
+            f"all {scenario.repeats.up_to} runs inject the fault at the same time after the baseline, so they may all hit the "
+            "same point of a periodic activity, such as lease renewal"
         )
         draft.place("repeats").say(
-            "MC136", message, hint="write spread: 10s, or the length of the longest cycle; use 0s to keep a fixed offset"
+            "MC136",
+            message,
+            hint="write spread: 10s, or your system's longest period, to vary the injection time; 0s keeps it fixed",
         )
 
 
@@ -92,8 +95,11 @@ def _lint_renamed(drafts: list[Draft]) -> None:
         if (was := draft.text.was) is None:
             continue
         if was in taken:
-            message = f"the history of {was!r} belongs to the scenario on line {taken[was]}"
-            draft.at.below("was").say("MC110", message, hint="remove `was`, or rename that scenario")
+            message = (
+                f"`was` says that this scenario was renamed from {was!r}, but another scenario uses that id on line "
+                f"{taken[was]}; two scenarios cannot share past results"
+            )
+            draft.at.below("was").say("MC110", message, hint="remove `was` here, or change the id in the other scenario")
         taken.setdefault(was, draft.at.below("was").line)
 
 

@@ -22,7 +22,10 @@ def lint_clients(draft: Draft, environment: EnvironmentDescription | None) -> No
     for placed in draft.steps:
         step = placed.step
         if isinstance(step, FaultStep) and step.fault in _CUTTING and (key := _cuts_clients_alone(step, clients)):
-            message = "this fault cuts off clients, but every objective probes from inside the members, so none can detect it"
+            message = (
+                "this fault cuts off only clients, but every probe runs inside a member's own network, so no objective can "
+                "detect the fault"
+            )
             hint = "probe from a client of the environment: probe: {…, from: NAME}"
             placed.at.below("with", key).say("MC138", message, hint=hint, severity="warning")
 

@@ -27,7 +27,9 @@ def lint_connect_only(draft: Draft) -> None:
         if indicator is None or objective.during in ("baseline", "settle"):
             continue
         if probes := connect_only_probes(indicator, scenario.indicators):
-            message = f"the probe {probes[0]!r} only opens a TCP connection, which the kernel still accepts during {fault}"
+            message = (
+                f"the probe {probes[0]!r} only opens a TCP connection, which the kernel still accepts during the {fault} fault"
+            )
             draft.at.below("objectives", number, objective.form).say(
                 "MC142", message, hint=CONNECT_ONLY_HINT, severity="warning"
             )

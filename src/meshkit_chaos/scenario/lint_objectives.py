@@ -45,15 +45,17 @@ def _lint_blind(counting: list[Objective], at: At, *, quiet: bool) -> None:
     """What counts must look past the fault, and be able to see it."""
     if quiet:
         if all(objective.during == "baseline" for objective in counting):
-            message = "every objective that counts covers only the baseline, so the observation period is not evaluated"
+            message = "the verdict depends only on objectives for the baseline phase, so the rest of the run is not evaluated"
             at.say("MC108", message, hint=f"write {{stay: {counting[0].indicator}, during: hold}}")
     elif all(objective.during == "baseline" for objective in counting):
-        message = "every objective that counts covers only the baseline, so the scenario passes whatever the fault does"
+        message = (
+            "the verdict depends only on objectives for the baseline phase, so the scenario passes whatever the fault does"
+        )
         at.say("MC108", message, hint="add an objective that covers the fault: {converge: …, within: 5s}")
     elif all(objective.disturbance == "optional" for objective in counting if objective.form != "stay") and not any(
         objective.form == "stay" and objective.during != "baseline" for objective in counting
     ):
-        message = "every objective that counts can pass without detecting the fault"
+        message = "every objective that decides the verdict can pass without detecting the fault"
         hint = (
             "remove `disturbance: optional` from one of them, so that an indicator that cannot detect the fault does not pass"
         )
@@ -103,8 +105,8 @@ def _lint_visible(objective: Objective, measured: MeasuredIndicator, at: At) -> 
     window = Duration(measured.facts.longest_window_ns)
     if limit is not None and window.ns * _SHARE_OF_LIMIT > limit.ns:
         message = (
-            f"this query cannot detect a recovery faster than {window}, and that range is more than a quarter of the limit "
-            f"of {limit}"
+            f"this query cannot detect a recovery faster than its range of {window}, which is more than a quarter of the "
+            f"objective's limit of {limit}"
         )
         hint = f"use a range of at most {Duration(limit.ns // _SHARE_OF_LIMIT)}"
         at.below("within").say("MC106", message, hint=hint)

@@ -45,7 +45,7 @@ def _lint_one(labels: Mapping[str, str], text: SeriesText, probes: Sequence[str]
     elif labels["__name__"] != PROBE_VALUE and not all(
         isinstance(value, float) and value >= 0 and value.is_integer() for value in _values(text)
     ):
-        message = "this series is the number of members on which the probe succeeds; expected integers"
+        message = "expected whole numbers, because this series counts the members on which the probe succeeds"
         at.say("MC205", message, hint="write {good: 3, bad: 2}")
 
 

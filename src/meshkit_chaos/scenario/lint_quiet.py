@@ -28,7 +28,7 @@ def _pointless(objective: Objective) -> str:
     if objective.form != "stay":
         return f"`{objective.form}` is measured from a fault"
     if objective.during in ("inject", "revert"):
-        return f"the phase {objective.during} needs a fault"
+        return f"`during: {objective.during}` needs a fault"
     return ""
 
 

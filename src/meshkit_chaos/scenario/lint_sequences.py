@@ -5,6 +5,7 @@ from __future__ import annotations
 from meshkit_chaos.faults import Fault
 from meshkit_chaos.scenario.findings import At
 from meshkit_chaos.scenario.model import FaultStep, Ramp, RepeatStep, Step
+from meshkit_chaos.scenario.parameters import value_hint
 from meshkit_chaos.scenario.step_numbers import MOST_STEPS, steps_in_all
 from meshkit_chaos.slo import Duration
 
@@ -15,24 +16,24 @@ def lint_ramp(step: FaultStep, ramp: Ramp, fault: Fault, at: At) -> None:
     parameter = next((one for one in fault.parameters if one.name == ramp.parameter), None)
     if parameter is None:
         names = [one.name for one in fault.parameters]
-        hint = at.meant(ramp.parameter, names) or f"valid here: {', '.join(names) or 'none'}"
+        hint = at.meant(ramp.parameter, names) or (f"valid here: {', '.join(names)}" if names else "remove `ramp`")
         message = f"the fault {fault.kind} has no parameter {ramp.parameter!r}"
         place.below("parameter").say("MC132", message, hint=hint)
     elif not parameter.has_degrees:
         message = f"the parameter '{parameter.name}' cannot be changed gradually"
         place.below("parameter").say("MC132", message, hint="ramp a duration, a share, a rate or a number")
     elif (reason := parameter.reason_against(ramp.to)) is not None:
-        place.below("to").say("MC132", f"{ramp.parameter}: {reason}", hint=parameter.doc)
+        place.below("to").say("MC132", f"{ramp.parameter}: {reason}", hint=value_hint(parameter))
     elif ramp.parameter in step.parameters and parameter.number(ramp.to) == parameter.number(step.parameters[ramp.parameter]):
         place.below("to").say(
             "MC132",
-            f"{ramp.parameter} already starts at {step.parameters[ramp.parameter]}",
+            f"the ramp changes nothing: {ramp.parameter} starts and ends at {step.parameters[ramp.parameter]}",
             hint="choose a different final value",
         )
     if fault.momentary:
-        place.say("MC132", f"{fault.kind} ends as soon as it is injected, so it cannot be ramped", hint="remove it")
+        place.say("MC132", f"{fault.kind} ends as soon as it is injected, so it cannot be ramped", hint="remove `ramp`")
     elif fault.in_turn:
-        place.say("MC132", f"{fault.kind} targets members one at a time, so it cannot be ramped", hint="remove it")
+        place.say("MC132", f"{fault.kind} targets members one at a time, so it cannot be ramped", hint="remove `ramp`")
     if step.hold is not None and ramp.over > step.hold:
         message = f"the ramp takes {ramp.over}, but the fault is held for only {step.hold}"
         place.below("over").say("MC132", message, hint="raise `hold`; both `hold` and the ramp start at the injection")
@@ -45,8 +46,11 @@ def lint_in_turn(step: FaultStep, fault: Fault, at: At) -> None:
         at.say("MC125", message, hint="write hold: 3s", severity="error")
     for key, role in (("role", step.target.role), ("not_role", step.target.not_role)):
         if role is not None:
-            message = f"{step.fault} targets members one at a time, and the {key} {role!r} can move between them meanwhile"
-            at.below("target", key).say("MC118", message, hint="use names, count or share")
+            message = (
+                f"{step.fault} targets members one at a time, so it cannot select them with `{key}`: the role {role!r} can "
+                "move to another member during the fault"
+            )
+            at.below("target", key).say("MC118", message, hint="select the targets with `names`, `count` or `share`")
 
 
 def lint_number(steps: tuple[Step, ...], at: At) -> None:

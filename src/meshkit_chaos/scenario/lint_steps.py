@@ -93,8 +93,8 @@ class _Held:
             hint = at.meant(step.revert, held) or hint
             at.say("MC102", f"`revert` does not name a fault step: {step.revert!r}", hint=hint)
             return
-        why = "it is already reverted, or has its own `hold`" if step.revert in self.seen else "it is injected later"
-        at.say("MC102", f"{step.revert!r} is not active at this point: {why}", hint=hint)
+        why = "an earlier step or its own `hold` already reverts it" if step.revert in self.seen else "it is injected later"
+        at.say("MC102", f"the fault {step.revert!r} cannot be reverted at this point: {why}", hint=hint)
 
 
 def _lint_fault(step: FaultStep, at: At, environment: EnvironmentDescription | None) -> None:
@@ -105,8 +105,10 @@ def _lint_fault(step: FaultStep, at: At, environment: EnvironmentDescription | N
     if fault is not None and fault.in_turn:
         lint_in_turn(step, fault, at)
     elif fault is not None and step.between is not None:
-        message = f"{step.fault} targets all its members at the same time, so `between` does not apply"
-        at.below("between").say("MC125", message, hint="remove it, or use `when`", severity="error", of_key=True)
+        message = f"`between` waits between one target and the next, but {step.fault} affects all targets at the same time"
+        at.below("between").say(
+            "MC125", message, hint="remove `between`, or use `when` to wait before the fault", severity="error", of_key=True
+        )
     if fault is not None and step.ramp is not None:
         lint_ramp(step, step.ramp, fault, at)
     _lint_target(step.target, at.below("target"), environment)
@@ -263,7 +265,9 @@ def _lint_timeout(draft: Draft) -> None:
     scenario = draft.scenario
     steady = scenario.steady_state
     if steady.within.ns and steady.within < steady.lasting:
-        message = f"a steady period of {steady.lasting} does not fit within {steady.within}"
+        message = (
+            f"the steady state must last {steady.lasting} (`for`), but the run waits only {steady.within} for it (`within`)"
+        )
         draft.place("steady_state").below("within").say("MC124", message, hint=f"write more than {steady.lasting}")
     least = least_duration(scenario)
     if least > scenario.timeout:

@@ -107,16 +107,16 @@ def _lint_world(world: World, about: Sequence[Scenario], *, job: str, at: At) ->
     for selector, indicator in _selectors(about):
         if not _fits(selector, world, job):
             wanted = _written(selector)
-            message = f"the test's `world` does not export {wanted}, which the indicator {indicator} reads"
+            message = f"the test's simulated system (`world`) does not export {wanted}, which the indicator {indicator} reads"
             near = close_names(selector.metric, exported - {selector.metric})
-            hint = f"did you mean {near[0]}, or: " if near else ""
+            hint = f"did you mean {near[0]}? If not, add " if near else ""
             key = f"'{wanted}'" if "{" in wanted else wanted
             at.below("world").say("MC203", message, hint=f"{hint}series: {{{key}: {{good: 1, bad: 0}}}}", of_key=True)
     for place, window in _named(world, ("vanish", "not_numbers", "frozen")):
         for name in window.names:
             if name not in exported:
                 at.below("world", *place).say(
-                    "MC203", f"the test's `world` does not export {name}", hint=_near(at, name, exported)
+                    "MC203", f"the test's simulated system (`world`) does not export {name}", hint=_near(at, name, exported)
                 )
     probes = {indicator.probe.name for scenario in about for indicator in scenario.indicators if indicator.probe}
     for place, window in _named(world, ("probes_fail",)):

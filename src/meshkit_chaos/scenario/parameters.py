@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 
-from meshkit_chaos.faults import CATALOGUE, Aim, Fault, ParameterValue, meant, nearest
+from meshkit_chaos.faults import CATALOGUE, Aim, Fault, Parameter, ParameterValue, meant, nearest
 from meshkit_chaos.scenario.findings import At
 
 
@@ -41,7 +41,7 @@ def checked_parameters(fault: Fault, given: Mapping[str, ParameterValue], *, at:
         elif (reason := parameter.reason_against(value)) is not None:
             wrong = True
             proposal = meant(parameter, value)
-            at.below(name).say("MC117", f"{name}: {reason}", hint=f"write {proposal}" if proposal else parameter.doc)
+            at.below(name).say("MC117", f"{name}: {reason}", hint=f"write {proposal}" if proposal else value_hint(parameter))
         else:
             values[name] = value
     if fault.check is not None and not wrong and values.keys() >= {name for name, one in declared.items() if not one.optional}:
@@ -50,6 +50,14 @@ def checked_parameters(fault: Fault, given: Mapping[str, ParameterValue], *, at:
         except ValueError as error:
             at.say("MC117", f"invalid combination of parameters: {error}")
     return values
+
+
+def value_hint(parameter: Parameter) -> str:
+    """Return the hint for an invalid value: the allowed range of a quantity, or else the parameter's description."""
+    if parameter.type not in {"duration", "ratio", "rate", "size"} or not parameter.limits:
+        return parameter.doc
+    conversion = "; 1 megabyte per second is 8mbit" if parameter.type == "rate" else ""
+    return f"valid here: {parameter.limits}{conversion}"
 
 
 def _example(fault: Fault, name: str) -> str:

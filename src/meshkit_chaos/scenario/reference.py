@@ -34,7 +34,8 @@ value, tags and merge keys are errors. Files can be UTF-8, UTF-16 or UTF-32, wit
 
 Strings that "may contain templates" can refer to `${member.name}`, `${member.index}` (from 1), `${member.host}`,
 `${member.dir}`, `${member.port.NAME}`, `${environment.dir}` (the directory of the environment file), `${var.NAME}`,
-`${joined.NAME}`, `${client.NAME.host}`, `${client.NAME.port.PORT}`, the same two for a `dependency`, and `${secret.NAME}`.
+`${joined.NAME}`, `${client.NAME.host}`, `${client.NAME.port.PORT}`, `${dependency.NAME.host}`,
+`${dependency.NAME.port.PORT}` and `${secret.NAME}`.
 A secret is read when it is used, and appears as `[secret NAME]` in all output. An IPv6 address gets brackets when it follows
 `://` or precedes a port. Attached environments have no `${member.dir}`. The first argument of a command can be
 `${binary.NAME}`, which refers to one of the environment's `binaries`.

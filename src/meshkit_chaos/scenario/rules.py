@@ -80,7 +80,7 @@ _TABLE: Final = (
     Rule(
         id="MC017", name="two-spellings", severity="warning",
         reason="Names of owners, modules and tags ignore case, Unicode forms and kinds of white space, but not punctuation or "
-        "accents. A selection by one spelling would miss scenarios that use the other.",
+        "accents. If you write both `mesh-team` and `Mesh Team`, selecting one of them misses the scenarios with the other.",
         bad="owner: mesh-team  # and in the next scenario: Mesh Team", good="owner: mesh-team  # in both",
     ),
     Rule(
@@ -104,14 +104,16 @@ _TABLE: Final = (
     ),
     Rule(
         id="MC105", name="cannot-fail",
-        reason="A query must be able to return both good and bad values. A filtering comparison removes exactly the values "
-        "that would be bad. For an `alert` it is the opposite: without a filtering comparison, it always fires.",
+        reason="A query must be able to return both good and bad values. A comparison without `bool`, as in `sum(up) == 3`, "
+        "returns nothing instead of a bad value, so put the comparison in `good`. An `alert` expression is the opposite: it "
+        "needs such a comparison, or it always fires.",
         bad="promql: sum(up) == 3", good='promql: sum(up)\ngood: "== 3"',
     ),
     Rule(
         id="MC106", name="window-hides-recovery",
         reason="A query over a time range cannot detect a recovery that is faster than the range. A range longer than a "
-        "quarter of the limit is an error in `converge` and `recover`. In `stay`, a range gives a warning.",
+        "quarter of the time limit is an error in a `converge` or `recover` objective. In a `stay` objective, a long range "
+        "gives a warning.",
         bad="promql: rate(errors_total[5m])  # in an objective with within: 30s", good="promql: rate(errors_total[5s])",
     ),
     Rule(
@@ -125,7 +127,8 @@ _TABLE: Final = (
     ),
     Rule(
         id="MC109", name="no-fault",
-        reason="`converge` and `recover` are measured from a fault. A scenario without faults can use only `stay`.",
+        reason="`converge` and `recover` objectives measure the time to recover from a fault. A scenario without faults can "
+        "use only `stay` objectives.",
         bad="steps:\n  - wait: 2m\nobjectives:\n  - converge: one-leader\n    within: 5s",
         good="steps:\n  - wait: 2m\nobjectives:\n  - stay: one-leader\n    during: hold",
     ),
@@ -136,13 +139,14 @@ _TABLE: Final = (
     ),
     Rule(
         id="MC111", name="blast-radius",
-        reason="A scenario must not target more members than its blast radius allows. If that depends on the random targets "
-        "of overlapping faults, it is a warning.",
+        reason="A scenario must not target more members at once than its blast radius allows. If overlapping faults choose "
+        "their targets at random and only might exceed the limit, `lint` gives a warning instead.",
         bad="target: {count: 2}  # of three, without blast_radius", good="target: {count: 2}\nblast_radius: {members: 2}",
     ),
     Rule(
         id="MC112", name="event-needs-counter",
-        reason="An event indicator must be a plain counter, because its increase is computed from the counter's own samples.",
+        reason="An indicator with `kind: event` must be a plain counter, without functions or operators, because its increase "
+        "is computed from the counter's raw samples.",
         bad="promql: sum(changes_total)\nkind: event", good="promql: changes_total\nkind: event",
     ),
     Rule(
@@ -201,8 +205,8 @@ _TABLE: Final = (
     ),
     Rule(
         id="MC125", name="hold", severity="warning",
-        reason="A fault that ends as soon as it is injected cannot be held or reverted. A fault that targets members one at a "
-        "time and keeps them down needs a `hold`.",
+        reason="A fault that ends as soon as it is injected, such as `restart`, cannot be held or reverted. A fault that takes "
+        "members out one at a time, such as `membership-surge`, needs a `hold` that says how long each stays out.",
         bad="- fault: restart\n  hold: 5s", good="- fault: restart",
     ),
     Rule(
@@ -215,7 +219,8 @@ _TABLE: Final = (
     ),
     Rule(
         id="MC128", name="levers",
-        reason="Every action of an attached environment needs an action that undoes it, and a way to observe its effect.",
+        reason="In an attached environment (a system that is already running), every action that injects a fault needs an "
+        "action that undoes it, and a check that observes its effect.",
         bad="levers:\n  kill: {do: [docker, kill, x], undo_with: start}  # and no start",
         good="levers:\n  kill: {do: [docker, kill, x], undo_with: start}\n  start: {do: [docker, start, x]}",
     ),
@@ -232,9 +237,10 @@ _TABLE: Final = (
     ),
     Rule(
         id="MC131", name="unknown-label",
-        reason="A misspelt label or value selects no series. Queries are checked against the metrics that a target or a saved "
-        "page exports: an unknown label is an error, and a value that is not currently exported is a warning. A reference to "
-        "an undefined probe is an error. A `job` matcher that matches no directly scraped target is a warning.",
+        reason="A misspelt label or value selects no series. Queries are checked against a target's `/metrics` output, live "
+        "or saved in a file: an unknown label is an error, and a value that is not currently exported is a warning. A "
+        "reference to an undefined probe is an error. "
+        "A `job` matcher that matches no directly scraped target is a warning.",
         bad='promql: sum(my_shards{stat="ok"})', good='promql: sum(my_shards{state="ok"})',
     ),
     Rule(
@@ -261,8 +267,8 @@ _TABLE: Final = (
     ),
     Rule(
         id="MC136", name="spread", severity="warning",
-        reason="Repeated runs that all inject at the same point in your system's periodic cycles test the same case each "
-        "time. Set `spread`, or `spread: 0s` if a fixed offset is intended.",
+        reason="If repeated runs all inject the fault at the same time, they may all hit the same point of a periodic "
+        "activity, such as lease renewal. Set `spread` to vary the injection time, or `spread: 0s` to keep it fixed.",
         bad="repeats: {up_to: 3, fail_at: 2}", good="repeats: {up_to: 3, fail_at: 2}\nspread: 10s",
     ),
     Rule(
@@ -274,8 +280,8 @@ _TABLE: Final = (
     ),
     Rule(
         id="MC138", name="unseen-clients", severity="warning",
-        reason="Without `from`, a probe runs inside the member's own network. It can detect that clients are cut off only if "
-        "it is sent from a client.",
+        reason="By default, a probe runs inside the member's own network, so it still succeeds when clients are cut off. To "
+        "detect such a fault, send the probe from a client with `from`.",
         bad="- fault: partition\n  with: {links: clients}  # measured only by probes",
         good="writes: {probe: {http: {url: …}, from: load}}  # and an objective about it",
     ),
@@ -286,8 +292,8 @@ _TABLE: Final = (
     ),
     Rule(
         id="MC141", name="binary",
-        reason="A verified binary must be the first argument of its command. If another program launched it, that program "
-        "could run anything.",
+        reason="`${binary.NAME}` must be the first item of a command. A wrapper program in front of it could run a different "
+        "file from the one that meshkit-chaos verified.",
         bad='command: [nice, "${binary.meshkit}"]', good='command: ["${binary.meshkit}", --port, "7946"]',
     ),
     Rule(

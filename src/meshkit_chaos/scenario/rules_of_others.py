@@ -52,8 +52,8 @@ RULES_OF_OTHERS: Final = (
     ),
     Rule(
         id="MC304", name="blind-comparison",
-        reason="With so few runs, no result can be statistically significant at the configured false alarm rate, so the "
-        "comparison could never fail.",
+        reason="A comparison with earlier releases needs enough `runs`. With too few, no result is statistically significant "
+        "at the configured false alarm rate, so a regression is never detected.",
         bad="runs: 1  # with regression: on", good="runs: 3",
     ),
     Rule(
@@ -63,13 +63,13 @@ RULES_OF_OTHERS: Final = (
     ),
     Rule(
         id="MC306", name="no-such-class", severity="warning",
-        reason="Results record the environment's class with a suffix for its kind, size and platform, so a policy usually "
-        "needs a glob.",
+        reason="Each result records an environment class: the environment's name, plus a suffix for its kind, size and "
+        "platform. `environment_class` in a gate policy therefore usually needs a glob, such as `etcd-lab-*`.",
         bad="environment_class: etcd-lab", good="environment_class: etcd-lab-*",
     ),
     Rule(
         id="MC307", name="not-one-cluster", severity="warning",
-        reason="Clusters must be listed individually, because a glob could not detect a cluster that never reported.",
+        reason="List each cluster by name. With a glob, the gate could not notice that a cluster never reported results.",
         bad='clusters: ["us-*"]', good="clusters: [us-1, us-2]",
     ),
     Rule(
@@ -94,7 +94,8 @@ RULES_OF_OTHERS: Final = (
     ),
     Rule(
         id="MC314", name="override-renewed",
-        reason="From the second renewal of an override, a second approver is required, who must be a third person.",
+        reason="An override that is renewed for the second time or more needs a `second_approver`, who is neither its author "
+        "nor its first approver.",
         bad="# a third override of leader-killed, converge-one-leader, on main", good="second_approver: cy",
     ),
     Rule(
@@ -123,8 +124,8 @@ RULES_OF_OTHERS: Final = (
     ),
     Rule(
         id="MC405", name="secret-written",
-        reason="A secret must be given as a reference to a variable or a file. Its value would be visible to everyone who can "
-        "read the routes file or its git history.",
+        reason="A secret must be given as a reference to an environment variable or a file. A literal value would be visible "
+        "to everyone who can read the routes file or its git history.",
         bad="token: the-token-itself", good="token: {env: SLACK_TOKEN}",
     ),
     Rule(

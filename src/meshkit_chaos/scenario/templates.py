@@ -65,10 +65,19 @@ def references(text: str) -> tuple[str, ...]:
 def template_problem(text: str, known: TemplateValues) -> tuple[str, str] | None:
     """What is wrong with a text's templates, and a hint."""
     if "${" in _REFERENCE.sub("", text):
-        return "a template is not closed, or does not contain a single name", "write ${member.name}"
+        return "a ${…} template has no closing brace, or contains more than a name", "for example, ${member.name}"
     for name in references(text):
         if not known.has(name):
-            near = close_names(name, known.names())
-            hint = f"did you mean ${{{near[0]}}}?" if near else f"valid here: {', '.join(known.names())}"
-            return f"unknown template ${{{name}}}", hint
+            return f"unknown template ${{{name}}}", _hint(name, known.names())
     return None
+
+
+def _hint(name: str, names: tuple[str, ...]) -> str:
+    """Suggest a name only if its last part is similar too: a shared ``member.`` makes any two names look alike."""
+    group, _, last = name.rpartition(".")
+    similar = [one for one in names if not group or close_names(last, [one.rpartition(".")[2]], cutoff=0.55)]
+    if near := close_names(name, similar):
+        return f"did you mean ${{{near[0]}}}?"
+    if not names:
+        return "no template is available for this key; write the value literally"
+    return f"valid here: {', '.join([one for one in names if one.startswith(f'{group}.')] or names)}"

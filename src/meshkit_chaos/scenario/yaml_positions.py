@@ -252,7 +252,9 @@ class _Composer:
         target = self.anchors.get(name)
         if target is None:
             inside = name in self.anchors
-            message = f"*{name} is inside &{name} itself" if inside else f"there is no &{name} before *{name}"
+            message = (
+                f"*{name} is inside &{name} itself" if inside else f"the YAML alias *{name} has no anchor &{name} before it"
+            )
             self.say(line, column, "MC003", message, "" if inside else f'if you mean a string, quote it: "*{name}"')
             target = Node(0, line, column)
         self.by_alias += target.size

@@ -25,6 +25,7 @@ _MOST_REPAIRS: Final = 5
 _HINTS: Final = (
     ("mapping values are not allowed", "check the indentation, and quote any string that contains ': '"),
     ("did not find expected comment or line break", 'quote a string that starts with > or |, such as ">= 1"'),
+    ("cannot start any token", 'quote a string that starts with a special character, such as "> 0"'),
     ("',' or '}'", 'inside { }, quote a string that contains {, }, [, ] or a comma: url: "http://${member.host}/"'),
     ("',' or ']'", "inside [ ], quote a string that contains {, }, [, ] or a comma"),
     ("did not find expected '-' indicator", "start all items of a list in the same column"),

@@ -22,7 +22,7 @@ def grammar_for(data: Any, at: At) -> tuple[type[EnvironmentText], Any]:
     misplaced = set[str]().union(*others.values())
     for key in misplaced:
         owners = " or ".join(other for other, keys in others.items() if key in keys)
-        said = f"the key {key!r} is not supported by kind: {name}; it belongs to kind: {owners}"
+        said = f"the key {key!r} is not supported by kind: {name}, only by kind: {owners}"
         at.below(key).say("MC122", said, hint="remove it", of_key=True)
     return document_of(name).grammar, {key: value for key, value in written.items() if key not in misplaced}
 

@@ -79,7 +79,11 @@ def _lint(text: AttachedText, description: EnvironmentDescription, at: At) -> No
     lint_ports(text, description, at, numbered=True)
     for name in ("levers", "observe"):
         if getattr(text, name) is None and text.manager is None:
-            hint = "levers: {kill: {do: […], undo_with: start}, start: {do: […]}}" if name == "levers" else "observe: {up: …}"
+            hint = (
+                "add the commands that inject and revert faults: levers: {kill: {do: […], undo_with: start}, start: {do: […]}}"
+                if name == "levers"
+                else "add a check that shows whether a member is running: observe: {up: …}"
+            )
             at.below("kind").say("MC122", f"an attached environment needs the key {name!r}", hint=hint)
     _lint_undo(text, at.below("levers"))
     _lint_hosts(text, description, at)
@@ -100,7 +104,7 @@ def _lint_undo(text: AttachedText, at: At) -> None:
                 "MC128", f"the action {name} cannot be undone, because there is no action {undo}", hint=hint, of_key=True
             )
     if "pause" in levers and text.observe is not None and text.observe.paused is None:
-        message = "a pause cannot be verified, because `observe` has no 'paused'"
+        message = "the `pause` action cannot be verified, because `observe` has no `paused` check"
         at.below("pause").say("MC128", message, hint="add observe.paused", of_key=True)
 
 

@@ -51,7 +51,9 @@ def lint_certificates(description: EnvironmentDescription, at: At) -> None:
         )
     if certificates.lifetime < _SHORTEST:
         at.below("lifetime").say(
-            "MC122", f"{certificates.lifetime} is shorter than most runs", hint=f"write {_SHORTEST} or more"
+            "MC122",
+            f"a certificate lifetime of {certificates.lifetime} is shorter than most runs",
+            hint=f"write {_SHORTEST} or more",
         )
     for number, name in enumerate(certificates.names):
         lint_template(name, at=at.below("names", number), known=known)
