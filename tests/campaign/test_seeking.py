@@ -138,7 +138,7 @@ def test_chosen_moments_are_compared_with_no_others(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("more", "said"),
     [
-        ((), "no injection window to search"),
+        ((), "no range of injection times to search"),
         (("--spread", "10s", "--for", "0s"), "--for 0s leaves no time"),
         (("--spread", "soon"), "--spread"),
     ],

@@ -68,7 +68,7 @@ def test_the_teams_own_containers_are_not_disturbed_unawares(
         engine.docker("network", "create", "team")
         theirs = ("--name=theirs", "--network=team", "--network-alias=node", *mounts)
         engine.docker("run", "--detach", *theirs, "local/busybox", "busybox", "sleep", "9999")
-        with pytest.raises(CannotRun, match="the container theirs already uses the name node in the external network team"):
+        with pytest.raises(CannotRun, match="theirs already uses the host name node in the external network team"):
             DRIVER.planned(request)
         write_project(tmp_path, ONE, SHARING.partition("networks:")[0])
         asyncio.run(_prepared(request))

@@ -77,7 +77,7 @@ def test_a_changed_scenario_is_told_and_no_source_is_blamed(repository: MadeUpRe
 @pytest.mark.parametrize(
     ("words", "code", "told"),
     [
-        ("bisect", 4, "no good commit is known"),
+        ("bisect", 4, "bisect needs a commit on which the scenario passes"),
         ("bisect --good nowhere", 4, "'nowhere' is not a commit"),
         ("bisect --good=--all", 4, "'--all' is not a commit"),
         ("bisect --good HEAD", 4, "are both"),

@@ -365,7 +365,7 @@ def test_what_is_being_sent_is_not_resolved(stage: Stage) -> None:
     stage.put(action("a"))
     with pytest.raises(Killed):
         stage.courier(stage.sender("killed before")).step()
-    with pytest.raises(UsageError, match="is sending a right now"):
+    with pytest.raises(UsageError, match="is sending the message a right now"):
         stage.outbox.resolve("a", "again", by="jo")
     stage.world.pass_by(PATIENCE.lease.ns)
     stage.outbox.resolve("a", "again", by="jo")

@@ -216,7 +216,7 @@ def test_a_lever_of_the_operator_is_pulled_and_undone(deployed: Callable[[str, W
     ("lever", "said"),
     [
         ("idle", "its check fails"),
-        ("always", "already succeeds for node-1 before the action runs, so it cannot prove an effect"),
+        ("always", "already succeeds for node-1 before the action runs, so the check cannot show that the action took effect"),
         ("unknown", "has no custom action 'unknown'"),
     ],
 )

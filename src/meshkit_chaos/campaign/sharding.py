@@ -44,6 +44,7 @@ class Shard:
         if self.of > len(scenarios):
             raise UsageError(
                 f"--shard {self}: only {counted(len(scenarios), 'scenario')} selected, so a shard would be empty",
-                hint=f"use at most {counted(len(scenarios), 'shard')} in every job of the matrix",
+                hint=f"split the scenarios into at most {counted(len(scenarios), 'shard')}, and use the same total in every "
+                "CI job",
             )
         return scenarios[self.number - 1 :: self.of]

@@ -76,7 +76,11 @@ class _Asked:
 @ENVIRONMENT_FILE
 @SOURCE
 @click.option(
-    "--runs", type=click.IntRange(min=0), default=1000, show_default=True, help="The maximum number of additional runs."
+    "--runs",
+    type=click.IntRange(min=0),
+    default=1000,
+    show_default=True,
+    help="The maximum number of runs. When you resume a search, its earlier runs do not count.",
 )
 @click.option("--for", "lasting", metavar="DURATION", help="Start no new build or run after this much time.")
 @click.option(
@@ -111,18 +115,26 @@ class _Asked:
 @click.option(
     "--spread",
     metavar="DURATION",
-    help="The injection window in which to search for an offset that fails.  [default: the scenario's `spread`]",
+    help="Delay the first fault by up to DURATION, to find an injection time at which the scenario fails.  [default: the "
+    "scenario's `spread`]",
 )
 @HISTORY
 @click.option(
-    "--branch", metavar="NAME", help="Use the history's results for this branch.  [default: the branch of the newest failure]"
+    "--branch",
+    metavar="NAME",
+    help="Read only this branch's results from the history.  [default: the branch of the newest failure]",
 )
 @click.option(
     "--new",
     is_flag=True,
     help="Search only if the newest result is a failure that directly follows a pass. Use this in pipelines.",
 )
-@click.option("--share", metavar="REMOTE", help="Share runs with other machines through a directory, s3://… or git:URL#BRANCH.")
+@click.option(
+    "--share",
+    metavar="REMOTE",
+    help="Split the search between several machines, which exchange their results through REMOTE: a directory, s3://… or "
+    "git:URL#BRANCH.",
+)
 @OUT(default=Path("chaos-bisect"))
 @VARS
 @ALLOW
@@ -178,7 +190,10 @@ def bisect_command(
     )
     has_history = history != PLACE or Path(PLACE).exists()
     if good is None and not has_history:
-        raise UsageError("no good commit is known", hint="pass one with --good, or pass a history of runs with --history")
+        raise UsageError(
+            "bisect needs a commit on which the scenario passes",
+            hint="pass one with --good, or pass a history of runs with --history",
+        )
     night = _red_night(options, name, history=history, branch=branch, new=new) if has_history else None
     if night is None and (good is None or new):
         say(f"nothing to search: the history has no {'new ' if new else ''}failure with a commit in this environment")
@@ -196,7 +211,7 @@ def _certainty(text: str) -> float:
     except ValueError as error:
         raise UsageError(f"--certainty: {error}") from error
     if not 0.5 <= share <= 0.999:
-        raise UsageError(f"--certainty {text} is out of range", hint="from 50% to 99.9%")
+        raise UsageError(f"--certainty {text} is out of range", hint="use a value from 50% to 99.9%")
     return share
 
 
@@ -267,7 +282,10 @@ def _settings(scenario: Scenario, asked: _Asked, night: RedNight | None) -> Sear
             hint=f"available: {', '.join(judged)}",
         )
     if asked.limit is not None and asked.objective is None and len(judged) > 1:
-        raise UsageError("--limit needs exactly one objective", hint=f"choose one with --objective: {', '.join(judged)}")
+        raise UsageError(
+            "--limit (--slower-than) applies to one objective, but the scenario has several",
+            hint=f"choose one with --objective: {', '.join(judged)}",
+        )
     spread = Duration(asked.spread.ns or scenario.spread.ns or (night.window if night else 0))
     aims = night.aims if night else ()
     if asked.seed is not None or asked.moment is not None:

@@ -17,7 +17,8 @@ if TYPE_CHECKING:
 BUILT = click.option(
     "--built",
     type=click.Path(path_type=Path),
-    help="The output of `native build`. Only the binaries listed there, with matching digests, are run.",
+    help="Run the binaries that `meshkit-chaos native build` compiled. PATH is that command's --out directory. A binary whose "
+    "SHA-256 has changed since the build is rejected.",
 )
 
 
@@ -34,7 +35,9 @@ def as_built(described: EnvironmentDescription, built: Path | None) -> Environme
 
     report = read_built(built)
     if not described.binaries:
-        raise UsageError(f"environment {described.name} has no `binaries`", hint="remove --built")
+        raise UsageError(
+            f"environment {described.name} has no `binaries` section, which --built requires", hint="remove --built"
+        )
     if not report.ok:
         failed = "; ".join(
             f"{one.name}: {(one.problems or ('verification failed',))[0]}" for one in report.binaries if not one.ok

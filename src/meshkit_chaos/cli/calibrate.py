@@ -36,7 +36,8 @@ from meshkit_chaos.slo import Duration
 @click.option(
     "--allow-outage",
     is_flag=True,
-    help="Take down all members of an environment that this command did not deploy. Data held only in memory is lost.",
+    help="Allow the command to take down all members even in an environment that was already running. Data held only in "
+    "memory is lost.",
 )
 @click.option(
     "--out",
@@ -60,7 +61,7 @@ def calibrate_command(
     allow: bool,
     form: str,
 ) -> int:
-    """Find indicators that do not detect an outage of the members.
+    """Take down all cluster members to find indicators (SLIs) that do not detect the outage.
 
     The command deploys the environment, freezes all members and then kills them. For each indicator in the scenario file, it
     reports whether and how fast the indicator detected the outage. Mark an indicator that should stay good, such as "at most

@@ -31,8 +31,8 @@ from meshkit_chaos.scenario.metric_sources import SecretRef
 @click.argument("file", metavar="RESULT", type=click.Path(path_type=Path))
 @ROUTES_OPTION
 @HISTORY
-@click.option("--link", metavar="URL", default="", help="For a ticket: the URL of the bisect report.")
-@click.option("--head", metavar="COMMIT", help="For a pull request: the full hash of its head commit.")
+@click.option("--link", metavar="URL", default="", help="The URL of the bisect report, to link from a comment on a ticket.")
+@click.option("--head", metavar="COMMIT", help="Comment on the pull request whose head commit has this full hash.")
 @click.option(
     "--author",
     metavar="LOGIN",
@@ -55,7 +55,9 @@ def comment_command(file: Path, routes: Path, history: str, link: str, head: str
         posted = list(_to_tickets(result, routes=routes, history=history, link=link))
         reason = f"{result.scenario} has no open ticket"
     elif head is None:
-        raise UsageError("the pull request is not known", hint="pass its head commit with --head")
+        raise UsageError(
+            "cannot determine which pull request to comment on", hint="pass the pull request's head commit with --head"
+        )
     else:
         posted = list(_to_pull_request(result, head=head, author=author))
         reason = f"no open pull request has the head commit {head}"

@@ -73,7 +73,9 @@ class _Turns:
 @SOURCE
 @TAGS
 @click.option(
-    "--changed", is_flag=True, help=f"Run only the scenarios whose modules the change touches, according to {MODULES}."
+    "--changed",
+    is_flag=True,
+    help=f"Run only the scenarios that cover the changed source files. {MODULES} maps source files to scenarios.",
 )
 @click.option(
     "--runs",
@@ -83,14 +85,16 @@ class _Turns:
 @click.option("--for", "lasting", metavar="DURATION", help="Start no new pair of runs after this much time.")
 @SEED
 @click.option(
-    "--spread", metavar="DURATION", help="Vary the injection time by up to DURATION, in scenarios that have no `spread`."
+    "--spread",
+    metavar="DURATION",
+    help="Delay the first fault by a varying time of up to DURATION. A scenario's own `spread` setting takes precedence.",
 )
 @click.option(
     "--moment",
     "--offset",
     "moment",
     metavar="DURATION",
-    help="Inject the first fault DURATION after the baseline, with the same seed, in every run.",
+    help="In every run, wait exactly DURATION between the baseline phase and the first fault, and use the same random seed.",
 )
 @click.option(
     "--documents-of",

@@ -73,7 +73,7 @@ def dashboard_command() -> None:
     type=click.IntRange(0),
     default=200,
     show_default=True,
-    help="The number of newest runs that get charts of their samples. Older runs show only the summary from the history index.",
+    help="Draw metric charts for this many of the newest runs. Older runs show only a summary.",
 )
 @click.option(
     "--evidence", "files", is_flag=True, help="Also export the journals, samples and member logs of the exported runs."
@@ -139,7 +139,8 @@ def export_command(folder: Path, history: str, artifacts: str | None, drawn: int
     "--results-dir",
     "runs",
     type=click.Path(path_type=Path, exists=True, file_okay=False),
-    help="A results directory that is being written. The dashboard shows its runs in progress.",
+    help="Also show the runs in progress in this directory, the --out directory of a `meshkit-chaos run` that is still "
+    "running.",
 )
 def serve_command(host: str, port: int, **options: Any) -> int:
     """Serve the dashboard until interrupted. The server is read-only.

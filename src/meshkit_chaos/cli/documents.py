@@ -68,10 +68,10 @@ CANNOT_RUN: Final = 2
 @click.option(
     "--exposition",
     type=click.Path(path_type=Path),
-    help="A saved Prometheus metrics page. The metric names and labels of all queries are checked against it.  [default: the "
-    "page named in the environment file]",
+    help="Check the metric names and labels of all queries against this file, a saved copy of a member's /metrics output.  "
+    "[default: `metrics.exposition` in the environment file]",
 )
-@click.option("--live", metavar="URL", help="Check the queries against the metrics page that this URL serves now.")
+@click.option("--live", metavar="URL", help="Check the queries against the Prometheus metrics that this URL serves now.")
 @click.option("--target", is_flag=True, help="Check the queries against the metrics that the members of --env export now.")
 def lint_command(
     files: tuple[Path, ...], environment: str | None, form: str, exposition: Path | None, live: str | None, target: bool

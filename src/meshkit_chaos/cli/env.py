@@ -50,8 +50,8 @@ env_command.add_command(rbac_command)
 @ALLOW
 @FORMAT
 def up_command(file: Path, name: str | None, given: tuple[str, ...], built: Path | None, allow: bool, form: str) -> int:
-    """Deploy the environment in FILE and leave it running. An environment of kind attached is already running, so it is only
-    registered.
+    """Deploy the environment in FILE and leave it running. If FILE describes a system that is already running (`kind:
+    attached`), the command only registers that system.
     """
     described = load_environment_alone(file)
     refuse_undeployed(described, built)
@@ -61,7 +61,10 @@ def up_command(file: Path, name: str | None, given: tuple[str, ...], built: Path
         )
         return _show_attached(state, form)
     if is_virtual(described):
-        raise UsageError(f"an environment of kind {described.kind} exists only during a run", hint="use kind: process")
+        raise UsageError(
+            f"an environment of kind {described.kind} exists only during a run, so `env up` cannot start it",
+            hint="pass the file to `meshkit-chaos run --env`, or use an environment of another kind, such as `kind: process`",
+        )
     described = as_built(described, built)
     environment_id = name or described.name
     folder = environment_folder(environment_id)
@@ -166,7 +169,8 @@ def _end(loaded: StandingEnvironment, folder: Path, environment_id: str) -> bool
     attached = not is_deployed(loaded.state.description)
     if attached and (quarantined(folder) is not None or open_run(folder) is not None):
         raise EnvironmentDirty(
-            f"environment {environment_id} may still have an active fault, and its rollback information would be lost",
+            f"environment {environment_id} may still have an active fault, and `env down` would delete the data needed to "
+            "roll the fault back",
             hint=f"run `meshkit-chaos recover {environment_id}`; if that is not possible, repair the system and then remove "
             f"{folder}",
         )
@@ -189,7 +193,8 @@ def _end(loaded: StandingEnvironment, folder: Path, environment_id: str) -> bool
 @click.argument("environment_id", metavar="[ID]", required=False)
 @FORMAT
 def status_command(environment_id: str | None, form: str) -> int:
-    """Show each environment, or only ID: its members and their addresses, whether it is dirty, and whether a run is using it.
+    """Show each environment, or only ID: its members and their addresses, whether a run left changes behind (dirty), and
+    whether a run is using it.
 
     Exits with code 3 if an environment is dirty or has a crashed run that was not rolled back, and with code 2 if the state of
     a member is unknown.

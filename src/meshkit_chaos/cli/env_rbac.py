@@ -26,8 +26,8 @@ from meshkit_chaos.errors import UsageError
     default="meshkit-chaos",
     show_default=True,
     metavar="[NAMESPACE:]NAME",
-    help="The service account. By default, it is in the namespace of the system under test, or in `default` if the tool "
-    "deploys that system.",
+    help="The name of the service account to create. NAMESPACE defaults to the namespace of the system under test, or to "
+    "`default` if meshkit-chaos deploys that system.",
 )
 @FORMAT
 def rbac_command(

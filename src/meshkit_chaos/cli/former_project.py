@@ -31,7 +31,7 @@ def reject_renamed_repository(location: str, *, artifacts: str | None) -> None:
             commits = {one.subject.get("commit", "").lower() for one in history.invocations()[:_NEWEST]}
         if any(commit and full_hash(commit, Path()).startswith(commit) for commit in commits):
             raise HistoryProblem(
-                f"the history has results of this repository's commits in another project, {other}",
+                f"the history already has results for this repository's commits, but under another project, {other}",
                 hint=f"if the repository was renamed, set {PROJECT_VARIABLE} to {other} in all jobs, and import the results "
                 "again; if it is a fork, give it a name with `project` in chaos-notify.yaml",
             )

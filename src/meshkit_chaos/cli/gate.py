@@ -185,11 +185,15 @@ def _no_colour() -> bool:
 @POLICY_OPTION
 @HISTORY
 @click.option(
-    "--last", "--since", "last", metavar="DURATION", help="Replay only invocations from the last DURATION.  [default: all]"
+    "--last",
+    "--since",
+    "last",
+    metavar="DURATION",
+    help="Use only the results from the last DURATION, such as 30d.  [default: all]",
 )
 @FORMAT
 def backtest_command(policy: Path, history: str, last: str | None, form: str) -> int:
-    """Replay the policy over the history, without overrides, to show which invocations it would have blocked and why.
+    """Apply the gate policy to past results, ignoring overrides, to show which builds the policy would have blocked and why.
 
     Exits with code 0, or with code 2 if the history has nothing to replay.
     """
@@ -242,7 +246,11 @@ def self_test_command(policy: Path, form: str) -> int:
 @LOG
 @click.option("--verify", "verifying", is_flag=True, help="Verify the hash chain of the log.")
 @click.option(
-    "--head", metavar="HASH", default="", help="A head hash that you saved earlier. The log must contain it. Implies --verify."
+    "--head",
+    metavar="HASH",
+    default="",
+    help="Check that the log still contains the entry with this hash, which an earlier `gate log` printed as the head. "
+    "Implies --verify.",
 )
 @FORMAT
 def log_command(log: Path | None, verifying: bool, head: str, form: str) -> int:

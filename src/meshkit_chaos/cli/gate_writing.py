@@ -54,7 +54,12 @@ if TYPE_CHECKING:
     help="How long the override is valid, counted from now.",
 )
 @click.option("--review", help="The merged pull request that records the approval.")
-@click.option("--environment", "--approval-record", "environment", help="The approval record of a protected CI environment.")
+@click.option(
+    "--environment",
+    "--approval-record",
+    "environment",
+    help="A reference to the CI deployment approval that authorised the override, such as 'production, run 4711'.",
+)
 @click.option("--id", "name", help="The id of the override.  [default: generated from the scenario and the time]")
 @click.option(
     "--overrides",
@@ -66,7 +71,7 @@ if TYPE_CHECKING:
 @click.option(
     "--statement",
     is_flag=True,
-    help="Print the statement that an approver signs for the override given by --id, and write nothing.",
+    help="Print the text that an approver must sign to approve the existing override given by --id. No file is changed.",
 )
 @click.option(
     "--log",
@@ -104,7 +109,10 @@ def override_command(
     """
     objectives = tuple(dict.fromkeys(word for text in objectives for word in text.replace(",", " ").split()))
     if not objectives:
-        raise UsageError("an override needs an OBJECTIVE", hint="`gate check` prints the command with the missed objectives")
+        raise UsageError(
+            "an override needs an OBJECTIVE",
+            hint="`gate check` prints a `gate override` command that lists the missed objectives",
+        )
     if statement:
         return _print_statement(overrides, name, scenario, objectives[0])
     now = SystemClock().wall_ns() // 10**9 * 10**9
@@ -209,7 +217,8 @@ def _print_statement(file: Path, name: str | None, scenario: str, objective: str
     )
     if found is None:
         raise UsageError(
-            f"{file} contains no override {name!r} for {scenario}, {objective}", hint="pass the id of the override with --id"
+            f"{file} contains no override {name!r} for scenario {scenario} and objective {objective}",
+            hint="pass the id of the override with --id",
         )
     print_exactly(found.statement())
     return 0

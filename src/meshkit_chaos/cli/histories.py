@@ -31,14 +31,15 @@ HISTORY = click.option(
     show_default=True,
     envvar=HISTORY_VARIABLE,
     show_envvar=True,
-    help="The location of the history: a directory, sqlite:///FILE or postgresql://….",
+    help="The location of the history, which stores the results of past runs: a directory, sqlite:///FILE or postgresql://….",
 )
 ARTIFACTS = click.option(
     "--artifacts",
     metavar="LOCATION",
     envvar="MESHKIT_CHAOS_ARTIFACTS",
     show_envvar=True,
-    help="The location of evidence bundles and reports: a directory or s3://bucket/prefix.  [default: next to the index]",
+    help="Where the history stores reports and the raw data of runs: a directory or s3://bucket/prefix.  [default: next to "
+    "the history's database]",
 )
 _Command = TypeVar("_Command", bound=Callable[..., object])
 

@@ -135,7 +135,7 @@ def list_command(history: str, artifacts: str | None, subject: tuple[str, ...], 
 @placed
 @FORMAT
 def show_command(name: str, history: str, artifacts: str | None, form: str) -> int:
-    """Show one invocation, or one run, with every objective."""
+    """Show the result of every objective for one run, or for one invocation (an execution of `meshkit-chaos run`)."""
     with open_history(history, artifacts=artifacts) as opened:
         invocation, scenarios = _whole(opened, name)
         marks = opened.marks(name)

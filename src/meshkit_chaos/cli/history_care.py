@@ -32,8 +32,8 @@ from meshkit_chaos.report.past import columns, when
 @placed
 @FORMAT
 def verify_command(history: str, artifacts: str | None, form: str) -> int:
-    """Check the history for damage. The command verifies the digest of every evidence bundle, evaluates the bundle again, and
-    compares the result with the index.
+    """Check the history for damage. The command verifies the checksums of the stored run data, evaluates each run again, and
+    compares the result with the history's database.
 
     A result that is intact, but that this version evaluates differently, is listed as changed and is not a problem.
 
@@ -84,7 +84,7 @@ def _tell(checked: CheckReport, form: str) -> int:
     default="365d",
     show_default=True,
     metavar="DURATION",
-    help="Keep results that did not pass for this long.",
+    help="How long to keep the results of runs that did not pass.",
 )
 @click.option(
     "--keep-last",
@@ -97,7 +97,10 @@ def _tell(checked: CheckReport, form: str) -> int:
     "--keep-logs", default="30d", show_default=True, metavar="DURATION", help="Keep the logs of members for this long."
 )
 @click.option(
-    "--keep-subject", metavar="KEY[=VALUE]", multiple=True, help="Keep results that have this subject label. Can be repeated."
+    "--keep-subject",
+    metavar="KEY[=VALUE]",
+    multiple=True,
+    help="Keep results that were recorded with this `run --subject` label, such as branch=main. Can be repeated.",
 )
 @click.option(
     "--policy",
@@ -178,13 +181,14 @@ def _row(fate: Fate) -> tuple[str, str, str, str]:
 @click.argument("run")
 @placed
 @click.option("--reason", required=True, help="Why the run is invalid. The reason is shown wherever the run appears.")
-@click.option("--by", help="The person who marks the run.  [default: the current user]")
-@click.option("--undo", is_flag=True, help="Make the run valid again, so that the run counts again.")
+@click.option("--by", help="The name to record as the person who made this change.  [default: the current user]")
+@click.option("--undo", is_flag=True, help="Remove the invalid mark, so that the gate uses the run again.")
 @FORMAT
 def invalidate_command(
     run: str, history: str, artifacts: str | None, reason: str, by: str | None, undo: bool, form: str
 ) -> int:
-    """Mark RUN as invalid, so that it is not used as a baseline and cannot open the gate. Nothing is deleted.
+    """Mark RUN as invalid, so that the release gate neither counts it as a pass nor compares other runs with it. Nothing is
+    deleted.
 
     Marking a failed run as invalid does not open the gate. That needs an override, which a second person approves.
     `history push` and `history pull` copy the invalid status to other histories.

@@ -17,7 +17,11 @@ from meshkit_chaos.report.past import columns
 @click.command("project", epilog="Example: meshkit-chaos history project MeshKit")
 @click.argument("name", required=False)
 @placed
-@click.option("--remote", metavar="REMOTE", help="Use this `push` and `pull` remote instead of the history.")
+@click.option(
+    "--remote",
+    metavar="REMOTE",
+    help="List or assign the projects in REMOTE, a location that `history push` uploads to, instead of in --history.",
+)
 @FORMAT
 def project_command(name: str | None, history: str, artifacts: str | None, remote: str | None, form: str) -> int:
     """List the projects that share a history. With NAME, assign the history's existing results to that project.
@@ -49,11 +53,14 @@ def project_command(name: str | None, history: str, artifacts: str | None, remot
 
 def _owner(name: str, registered: list[Project]) -> Project:
     if not name.strip():
-        raise UsageError("the project name is empty", hint="use the `project` of its chaos-notify.yaml")
+        raise UsageError(
+            "the project name is empty", hint="pass the name that is set as `project` in the project's chaos-notify.yaml"
+        )
     owner = Project(name=name.strip(), by_operator=True)
     if area_of(owner, registered) not in (None, MAIN):
         raise UsageError(
-            f"the project {owner} already has results in an area of its own, which would be hidden",
-            hint="copy the results that it needs with `history export` and `history import`",
+            f"the project {owner} already has its own results in this history, and assigning it the main area's results would "
+            "hide them",
+            hint="instead, copy the results that the project needs with `history export` and `history import`",
         )
     return owner

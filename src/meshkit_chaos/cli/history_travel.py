@@ -125,8 +125,8 @@ def _logs(history: History, invocation: str) -> Mapping[str, bytes]:
 @placed
 @FORMAT
 def export_command(folder: Path, names: tuple[str, ...], history: str, artifacts: str | None, form: str) -> int:
-    """Export invocations, by default all, as results directories DIR/INVOCATION. The commands `judge`, `report` and `history
-    import` can read these directories.
+    """Export stored results to DIR, with one directory for each INVOCATION (an execution of `meshkit-chaos run`). By default,
+    all results are exported. `judge`, `report` and `history import` can read the directories.
     """
     with open_history(history, artifacts=artifacts) as opened:
         bundles = opened.bundles()

@@ -25,13 +25,16 @@ _WRITTEN: Final = ("chaos-scenarios.yaml", "chaos-scenarios.test.yaml")
 
 @click.command("init", epilog="Example: meshkit-chaos init chaos && cd chaos && meshkit-chaos test")
 @click.argument("folder", metavar="[DIR]", required=False, type=click.Path(path_type=Path), default=Path())
-@click.option("--simulated", is_flag=True, help="Write a simulated environment, even if etcd is installed.")
+@click.option(
+    "--simulated", is_flag=True, help="Create an environment file for a simulated cluster, even if etcd is installed."
+)
 @click.option(
     "--mesh",
     metavar="NAME",
     is_flag=False,
     flag_value="",
-    help="Write the ready-made files (the pack) for this system, such as etcd. Without a name, list the available packs.",
+    help="Create ready-made scenario and environment files for the named system, such as etcd. Without a name, list the "
+    "supported systems.",
 )
 @FORMAT
 def init_command(folder: Path, simulated: bool, mesh: str | None, form: str) -> int:

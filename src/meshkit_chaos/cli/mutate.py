@@ -36,7 +36,8 @@ SURVIVED, NOTHING = 1, 2
 )
 @FORMAT
 def mutate_command(place: Path, file: Path | None, form: str) -> int:
-    """Check that the objectives of RUN can fail. RUN is the directory of a run or of a whole invocation.
+    """Check that the objectives of RUN would fail if the recorded metrics were bad. RUN is the directory of one run, or a whole
+    results directory.
 
     For each key objective that passed, the command alters the indicator's samples in memory: the system never recovers or
     recovers too late, or the metric disappears, is NaN, stays flat or is not sampled. An objective that still passes is a
@@ -63,9 +64,7 @@ def _runs(place: Path) -> list[Path]:
         return [place]
     found = [journal.parent for journal in sorted((place / RUNS).glob(f"*/*/{JOURNAL}"))]
     if not found:
-        raise UsageError(
-            f"{place} is neither a run nor an invocation with runs", hint="pass a directory that `meshkit-chaos run` wrote"
-        )
+        raise UsageError(f"{place} contains no recorded runs", hint="pass a directory that `meshkit-chaos run` wrote")
     return found
 
 

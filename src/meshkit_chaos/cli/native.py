@@ -44,7 +44,8 @@ def native_command() -> None:
     type=click.Choice(["required", "embeds-interpreter", "any"]),
     default="required",
     show_default=True,
-    help="Which binaries to accept: only native code, also programs with a bundled interpreter, or any file.",
+    help="Which binaries to accept. `required` accepts only native machine code, `embeds-interpreter` also accepts programs "
+    "with a bundled interpreter, and `any` accepts every file.",
 )
 @click.option("--digest", metavar="SHA256", help="The SHA-256 that the file must have (only with one PATH).")
 @FORMAT
@@ -72,7 +73,13 @@ def verify_command(paths: tuple[Path, ...], runtime: str | None, demand: Demand,
 
 @native_command.command("build", epilog="Example: meshkit-chaos native build --env etcd-load.yaml --out built --allow-commands")
 @click.argument("names", nargs=-1)
-@click.option("--env", "environment", required=True, type=click.Path(path_type=Path), help="The environment file.")
+@click.option(
+    "--env",
+    "environment",
+    required=True,
+    type=click.Path(path_type=Path),
+    help="The environment file that lists the binaries to build.",
+)
 @click.option(
     "--out",
     type=click.Path(path_type=Path),
@@ -93,7 +100,8 @@ def build_command(
     allow: bool,
     form: str,
 ) -> int:
-    """Build and verify the binaries of an environment: all of them, or those in NAMES. Each build has its own log and timeout.
+    """Compile and verify the programs listed under `binaries` in an environment file, or only those in NAMES. Each build has
+    its own log and timeout.
 
     The command writes native-build.json. Pass it to `run --built` or `env up --built` to run exactly these binaries.
 
@@ -120,7 +128,10 @@ def build_command(
 
 def _chosen(described: EnvironmentDescription, names: tuple[str, ...]) -> tuple[BinaryDescription, ...]:
     if not described.binaries:
-        raise UsageError(f"environment {described.name} has no `binaries`", hint="add `binaries:` to it")
+        raise UsageError(
+            f"environment {described.name} has no `binaries`",
+            hint="list the programs to build under `binaries:` in the environment file",
+        )
     unknown = [name for name in names if name not in described.binaries]
     if unknown:
         known = ", ".join(described.binaries)
@@ -177,7 +188,8 @@ def _carried_out(
 @click.option("--max-growth", metavar="SHARE", help="Exit with code 1 if a binary grew by more than this, such as 10%.")
 @FORMAT
 def compare_command(then: str, now: str, history: str, max_growth: str | None, form: str) -> int:
-    """Compare the binaries in THEN and NOW: their size, whether they are native code, and the libraries that they need.
+    """Compare the binaries of an older build THEN and a newer build NOW: their size, whether they are native code, and the
+    libraries that they need.
 
     Each argument is a binary, the output of `native build`, or a subject label KEY=VALUE, which selects the binaries of the
     newest matching run in the history.
@@ -232,8 +244,10 @@ def _released(subject: str, history: str) -> dict[str, BinaryFacts | None]:
     told = [run.executables for result in results for run in result.runs if run.executables]
     if not told:
         raise UsageError(
-            f"the history has {counted(len(results), 'result')} for {subject}, but none of them describes a binary",
-            hint="only runs in an environment with `binaries:` record binaries; `history list` shows the stored runs",
+            f"the history has {counted(len(results), 'result')} for {subject}, but none of them recorded which binaries were "
+            "run",
+            hint="binaries are recorded only if the environment file has a `binaries` section; `history list` shows the "
+            "stored runs",
         )
     return {facts.name: facts for facts in told[0]}
 
@@ -247,5 +261,7 @@ def read_built(path: Path) -> BuildReport:
         with document.open("rb") as file:
             data = file.read(_MOST_RESULT_BYTES)
     except OSError as error:
-        raise UsageError(f"{document} cannot be read: {error.strerror}", hint="`native build --out` writes it") from error
+        raise UsageError(
+            f"{document} cannot be read: {error.strerror}", hint="pass the --out directory of `meshkit-chaos native build`"
+        ) from error
     return read_report(data, path=str(document))

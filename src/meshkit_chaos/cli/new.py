@@ -52,8 +52,9 @@ _HOLD: Final = "4s"
     required=True,
     multiple=True,
     metavar="OBJECTIVE",
-    help="An objective, written as 'QUERY THRESHOLD within 5s', '… within 5s of the revert' or '… during hold'. The name of "
-    "an existing indicator can replace the query and threshold. Can be repeated.",
+    help="An objective, written as 'QUERY THRESHOLD within 5s'. Instead of 'within 5s', write 'within 5s of the revert' to "
+    "count from the end of the fault, or 'during hold' for the whole time that the fault is active. The name of an existing "
+    "indicator can replace the query and threshold. Can be repeated.",
 )
 @click.option(
     "--with",

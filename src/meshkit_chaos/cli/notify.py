@@ -112,7 +112,9 @@ def _lines(entries: list[OutboxRow]) -> list[str]:
 )
 @click.option("--by", help="The person who resolves the message.  [default: the current user]")
 def resolve_command(key: str, history: str, artifacts: str | None, how: How | None, reference: str, by: str | None) -> int:
-    """Manually resolve the message KEY, whose delivery is uncertain, has failed or is still pending."""
+    """Mark the notification KEY as sent, send it again, or drop it. Use this if its delivery is uncertain, has failed or is
+    still pending.
+    """
     from meshkit_chaos.deliver.outbox import Outbox  # noqa: PLC0415  # start-up time
 
     if how is None:

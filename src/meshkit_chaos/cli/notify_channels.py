@@ -38,7 +38,7 @@ ROUTES_OPTION = click.option(
     type=click.Path(path_type=Path),
     default=Path(ROUTES),
     show_default=True,
-    help="The routes file, which defines the channels and which events go to each.",
+    help="The routes file, which defines the notification channels and the events that each channel receives.",
 )
 WAIT = click.option(
     "--wait",
@@ -53,8 +53,8 @@ LEASE = click.option(
     default="3m",
     show_default=True,
     metavar="DURATION",
-    help="After this much time, a sender that has not finished is considered dead, and its messages are looked up in their "
-    "channels.",
+    help="Assume that another process has crashed if it is still sending a message after DURATION, and check in the channel "
+    "whether the message arrived.",
 )
 
 

@@ -25,8 +25,8 @@ DECISION = click.option(
     metavar="FILE",
     multiple=True,
     type=click.Path(path_type=Path),
-    help="Also notify about a gate decision: the JSON output of `gate check`, or its log, from which the last decision is "
-    "used. Can be repeated.",
+    help="Also notify about the release gate decision in FILE. Pass the JSON output of `gate check`, or the gate's audit log "
+    "to use its last decision. Can be repeated.",
 )
 OVERRIDES_OPTION = click.option(
     "--overrides",

@@ -45,8 +45,8 @@ NIGHT = click.option(
     "--night",
     metavar="N",
     type=click.IntRange(0, 10**12),
-    help="Instead of --seed: a number that increases by one with each nightly run. Successive nightly runs and their repeats "
-    "then use injection offsets that cover `spread` evenly.",
+    help="The sequence number of the nightly run, used instead of --seed. If N increases by one each night, the injection "
+    "times of successive runs cover the scenario's `spread` window evenly.",
 )
 TAGS = click.option("--tag", "tags", metavar="TAG", multiple=True, help="Select only scenarios with this tag. Can be repeated.")
 ALLOW = click.option(

@@ -27,7 +27,7 @@ def saved_page(path: Path) -> Exported:
             data = file.read(LARGEST_PAGE + 1)
     except OSError as error:
         raise UsageError(
-            f"{path} cannot be read: {error.strerror}", hint="save a metrics page with: curl -o metrics.txt URL"
+            f"{path} cannot be read: {error.strerror}", hint="save a member's /metrics output with: curl -o metrics.txt URL"
         ) from error
     data = plain_utf8(data).replace(b"\r\n", b"\n").rstrip(b"\n") + b"\n"  # an editor may have saved it
     openmetrics = data.rstrip().endswith(b"# EOF") and bool(parse(data, Wanted(None)).problems)
@@ -43,7 +43,8 @@ def described_page(description: EnvironmentDescription) -> Exported | None:
     page = beside / metrics.exposition
     if not page.resolve().is_relative_to(beside.resolve()):
         raise UsageError(
-            f"{page} is a symbolic link to a file outside {beside}", hint="put the metrics page next to the environment file"
+            f"the saved metrics file {page} is a symbolic link to a file outside the environment file's directory, {beside}",
+            hint="replace the link with a copy of the file",
         )
     return saved_page(page)
 
@@ -55,7 +56,7 @@ def target_pages(environment: str) -> Exported:
     """
     targets = _targets(environment)
     if not targets:
-        hint = "save a metrics page (curl -o metrics.txt URL), and pass it with --exposition or `metrics: {exposition: …}`"
+        hint = "save /metrics to a file (curl -o metrics.txt URL), and pass it with --exposition or `metrics: {exposition: …}`"
         raise UsageError(f"the members of {environment} have no metrics endpoint to query", hint=hint)
     inside = _own_network(environment)
     pages = [fetched_page(url, inside=inside) for url in dict.fromkeys(targets.values())]
@@ -101,7 +102,10 @@ def fetched_page(url: str, *, inside: Path | None = None) -> Exported:
         raise UsageError(f"{url!r} does not start with http:// or https://")
     page = asyncio.run(_fetch(url) if inside is None else _fetch_inside(inside, url))
     if isinstance(page, NoPage):
-        raise UsageError(f"{url}: {page.cause}", hint="check the URL, or pass a saved metrics page with --exposition")
+        raise UsageError(
+            f"{url}: {page.cause}",
+            hint="check the URL, or save the /metrics output to a file and pass the file with --exposition",
+        )
     return _exported(page.body, where=url, openmetrics=page.openmetrics)
 
 
@@ -135,8 +139,9 @@ def _exported(data: bytes, *, where: str, openmetrics: bool) -> Exported:
     parsed = parse(data, Wanted(None), openmetrics=openmetrics)
     if parsed.problems:
         raise UsageError(
-            f"{where} is not a valid metrics page: {parsed.problems[0]}", hint="the page must be in the Prometheus text format"
+            f"{where} does not contain valid metrics: {parsed.problems[0]}",
+            hint="the metrics must be in the Prometheus text format",
         )
     if not parsed.samples:
-        raise UsageError(f"{where} contains no metrics", hint="save the page while the target is running")
+        raise UsageError(f"{where} contains no metrics", hint="fetch /metrics again while the system under test is running")
     return Exported.of((labels for labels, _ in parsed.samples), where=where)

@@ -53,7 +53,10 @@ def files_of(described: EnvironmentDescription) -> tuple[str, ...]:
 
 def _possible(names: tuple[str, ...], path: Path) -> None:
     if wrong := [name for name in names if name.upper().startswith("GITHUB_") and name != _OWN]:
-        raise UsageError(f"{path}: {wrong[0]} cannot be a secret on GitHub", hint="GitHub reserves such names, so rename it")
+        raise UsageError(
+            f"{path}: {wrong[0]} cannot be a secret on GitHub",
+            hint="rename the variable, because GitHub reserves names that start with GITHUB_",
+        )
 
 
 def _references(value: object) -> Iterator[SecretRef | SecretSource]:

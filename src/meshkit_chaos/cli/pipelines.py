@@ -57,13 +57,15 @@ def pipelines_command() -> None:
     "environments",
     metavar="FILE|ID",
     multiple=True,
-    help="An environment in which the nightly pipeline runs the scenarios. Can be repeated.",
+    help="Run the nightly scenarios in this environment: an environment file, or the id of a running environment. Can be "
+    "repeated.",
 )
 @click.option(
     "--matrix",
     metavar="FILE",
     default="",
-    help="Instead of --env: a file that lists clusters, each with its own runner and secrets.",
+    help="Run the nightly scenarios on every cluster listed in FILE, each with its own runner and secrets. Use this instead "
+    "of --env.",
 )
 @click.option("--tag", "tags", multiple=True, help="Run only scenarios with this tag. Can be repeated.")
 @click.option(
@@ -73,8 +75,19 @@ def pipelines_command() -> None:
     show_default=True,
     help="The number of parallel jobs that share the scenarios of each environment.",
 )
-@click.option("--simulated", metavar="FILE", default="", help="A simulated environment for pull requests.")
-@click.option("--native", is_flag=True, help="First build the environments' binaries, and then run exactly those binaries.")
+@click.option(
+    "--simulated",
+    metavar="FILE",
+    default="",
+    help="Run the scenarios for each pull request in the environment in FILE, which must describe a simulated cluster. "
+    "Without this option, the pull request job only runs `lint` and `test`.",
+)
+@click.option(
+    "--native",
+    is_flag=True,
+    help="Add a step that compiles the system under test, as defined under `binaries` in the environment file. The scenarios "
+    "then run against the compiled binaries.",
+)
 @click.option(
     "--bisect",
     metavar="DURATION",
@@ -82,7 +95,11 @@ def pipelines_command() -> None:
     help="After a new failure, run `bisect` for up to DURATION to find the commit that caused it.",
 )
 @click.option(
-    "--compare", metavar="FILE", default="", help="Build each pull request, and compare it with its base in this environment."
+    "--compare",
+    metavar="FILE",
+    default="",
+    help="Build each pull request and its base commit, run the scenarios on both in the environment in FILE, and compare the "
+    "results.",
 )
 @click.option("--policy", default="chaos-gate.yaml", show_default=True, help="The gate policy file.")
 @click.option(
@@ -113,9 +130,8 @@ def pipelines_command() -> None:
     metavar="DURATION",
     default="10s",
     show_default=True,
-    help="Vary the injection time by up to DURATION, in scenarios that have no `spread`. Each run injects its first fault at "
-    "a different offset "
-    "in the window.",
+    help="Delay the first fault by up to DURATION, with a different delay in each run. A scenario's own `spread` setting "
+    "takes precedence.",
 )
 @click.option(
     "--control",
@@ -149,7 +165,8 @@ def pipelines_command() -> None:
 @click.option(
     "--allow-commands",
     is_flag=True,
-    help="Allow runs to execute the commands in scenario and environment files. Runs for pull requests never do.",
+    help="Allow the nightly, on-demand and recovery jobs to execute the commands in scenario and environment files. The "
+    "steps that --native, --bisect and --compare add always execute them.",
 )
 @FORMAT
 def init_command(platform: Platform, folder: Path, force: bool, form: str, **given: object) -> int:
@@ -348,7 +365,7 @@ def publish_command(out: Path, to: Platform) -> int:
     "--protected-environment",
     "environment",
     default="",
-    help="The protected environment. Required for GitHub, and not allowed for Azure.",
+    help="The name of the GitHub deployment environment that was approved. Required for GitHub, and not allowed for Azure.",
 )
 @click.option(
     "--author",
@@ -375,7 +392,8 @@ def approver_command(file: Path, platform: Platform, environment: str, authors: 
         return 0
     if not environment:
         raise UsageError(
-            "--environment is missing", hint="add it, because GitHub lists the approvals of every environment in the run"
+            "--environment is missing",
+            hint="name the approved environment, because GitHub lists the approvals of all environments in a workflow run",
         )
     click.echo(approver(_bytes(file), environment=environment, authors=authors))
     return 0

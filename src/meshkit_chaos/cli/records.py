@@ -62,8 +62,8 @@ def _judge_run(place: Path, changed: ScenarioFile | None, form: str) -> int:
         raise UsageError(f"{changed.path} has no scenario {recorded!r}", hint="the file must contain the scenario that was run")
     if scenario is not None and record.started is not None and scenario.steps != record.started.plan.scenario.steps:
         raise UsageError(
-            f"the steps of {recorded} differ from the steps that were run",
-            hint="a what-if evaluation can change only thresholds",
+            f"the steps of scenario {recorded} in the file differ from the steps that were run",
+            hint="when you evaluate a recorded run again, change only thresholds; to change the steps, start a new run",
         )
     verdict = judge(record, scenario=scenario)
     if not verdict.what_if:

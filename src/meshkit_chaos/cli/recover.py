@@ -74,7 +74,7 @@ class RecoveredRun:
     "--env",
     "document",
     type=click.Path(path_type=Path),
-    help="The current environment file. The environment is registered again from this file before the rollback.",
+    help="Reload the environment's settings from this environment file before the rollback.",
 )
 @VARS
 @click.option(
@@ -88,7 +88,8 @@ class RecoveredRun:
     "--lease",
     "lease_name",
     metavar="NAME",
-    help="Lock a shared environment under this name while running. The lock is stored in --history.",
+    help="Hold the lock NAME while running, so that only one job uses a shared environment at a time. The lock is stored in "
+    "--history.",
 )
 @HISTORY
 @ALLOW
@@ -258,8 +259,10 @@ def _register_from_record(run: Path, means: Means) -> None:
         hit = ", ".join(sorted({name for window in fault_windows(record) for name in window.members}))
         left = _pids(record.last(ev.FingerprintTaken))
         raise EnvironmentDirty(
-            f"the saved state of environment {started.environment_id} is missing, so {hit} cannot be restarted or resumed",
-            hint=f"stop its remaining processes ({left}), then start it again with `meshkit-chaos env up`",
+            f"the saved state of environment {started.environment_id} is missing, so the members that the faults affected "
+            f"({hit}) cannot be restarted or resumed",
+            hint=f"stop the environment's remaining processes ({left}), then start the environment again with `meshkit-chaos "
+            "env up`",
         )
     if not Path(described.path).parent.is_dir():
         raise CannotRun(

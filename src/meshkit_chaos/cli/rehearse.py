@@ -31,7 +31,8 @@ _MEMORY: Final = Path("/dev/shm")  # noqa: S108  # the records of tests live for
 @click.option(
     "--strict",
     is_flag=True,
-    help="Fail if a key objective has no test in which it fails, because such an objective may be unable to fail.",
+    help="Require every objective that counts towards a verdict to fail in at least one test. This shows that the objective "
+    "can detect a problem.",
 )
 @click.option("--junit", type=click.Path(path_type=Path), help="Also write the results to this file as JUnit XML.")
 @FORMAT

@@ -84,17 +84,16 @@ NO_TIME: Final = Duration(0)
 @click.option(
     "--spread",
     metavar="DURATION",
-    help="Vary the injection time by up to DURATION, in scenarios that have no `spread`. Each run injects its first fault at "
-    "a different offset "
-    "in this window after the baseline.",
+    help="Delay the first fault by up to DURATION after the baseline phase, with a different delay in each run. A scenario's "
+    "own `spread` setting takes precedence.",
 )
 @click.option(
     "--moment",
     "--offset",
     "moment",
     metavar="DURATION",
-    help="Inject the first fault DURATION after the baseline ends, in every run. Use the `worst` command to find the worst "
-    "offset.",
+    help="In every run, wait exactly DURATION between the baseline phase and the first fault. The `worst` command finds the "
+    "delay that causes the longest recovery.",
 )
 @click.option(
     "--control", is_flag=True, help="Repeat each run without its faults, to detect failures that the faults did not cause."
@@ -118,7 +117,8 @@ NO_TIME: Final = Duration(0)
     "--lease",
     "lease_name",
     metavar="NAME",
-    help="Lock a shared environment under this name while running. The lock is stored in --history.",
+    help="Hold the lock NAME while running, so that only one job uses a shared environment at a time. The lock is stored in "
+    "--history.",
 )
 @HISTORY
 @BUILT
@@ -212,7 +212,9 @@ def lease_for(place: RunTarget, history: str, name: str | None, *, wait: Duratio
     """
     demanded = place.description.lease
     if name is not None and demanded and name != demanded:
-        raise UsageError(f"{place.description.name} requires the lease {demanded}, not {name}", hint="remove --lease")
+        raise UsageError(
+            f"environment {place.description.name} requires the lease {demanded}, but --lease is {name}", hint="remove --lease"
+        )
     if not (name or demanded):
         yield None
         return
@@ -311,9 +313,7 @@ def _refuse_outside(scenarios: Sequence[Scenario], moment: str | None) -> None:
     at = window(moment, option="--moment")
     for one in scenarios:
         if not any(fault_steps(one.steps)):
-            raise UsageError(
-                f"the scenario {one.id} has no fault, so an injection offset cannot be applied", hint="remove --moment"
-            )
+            raise UsageError(f"the scenario {one.id} has no fault for --moment (--offset) to delay", hint="remove --moment")
         if one.spread.ns and at > one.spread:
             hint = f"choose an earlier offset, or widen the window with --spread {at}"
             raise UsageError(

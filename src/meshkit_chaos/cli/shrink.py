@@ -53,7 +53,7 @@ FOUND, NOT_SURE, DIRTY = 0, 2, 3
     type=click.IntRange(1, 1000),
     default=20,
     show_default=True,
-    help="The maximum number of runs in which to reproduce the original failure.",
+    help="Try up to this many runs to reproduce the original failure before the search starts.",
 )
 @click.option(
     "--confirm",
@@ -67,7 +67,8 @@ FOUND, NOT_SURE, DIRTY = 0, 2, 3
     type=click.FloatRange(0.001, 0.3),
     default=0.05,
     show_default=True,
-    help="The accepted error rate when the search decides whether a simpler scenario still fails.",
+    help="The accepted probability of a wrong decision about whether a simplified scenario still fails. A lower value needs "
+    "more runs.",
 )
 @click.option("--resume", is_flag=True, help="Resume an interrupted search in --out.")
 @HISTORY

@@ -37,7 +37,8 @@ def connection_for(description: EnvironmentDescription, environment: Environment
         return None
     if is_virtual(description):
         raise CannotRun(
-            f"no Prometheus server scrapes an environment of kind {description.kind}", hint="write `url` below `metrics`"
+            f"an environment of kind {description.kind} cannot get its metrics from a Prometheus server",
+            hint="in the environment file, set `metrics.url` instead of `metrics.prometheus` or `metrics.grafana`",
         )
     specs, needed = cast(StandingEnvironment, environment).state.members, set(references(external.member_value))
     # A client or a dependency may lack the port that tells members apart: the server has no name for it then.

@@ -48,7 +48,7 @@ _MOST: Final = 1000
 @click.option(
     "--spread",
     metavar="DURATION",
-    help="Try injection times from 0 to DURATION after the baseline.  [default: the scenario's `spread`]",
+    help="Try delays from 0 to DURATION between the baseline phase and the first fault.  [default: the scenario's `spread`]",
 )
 @SEED
 @VARS
@@ -127,8 +127,8 @@ def _sought(scenarios: Sequence[Scenario], name: str, spread: Duration, most: in
         raise UsageError(f"{scenario.id} has no fault, so it has no injection offset to search for")
     if not scenario.spread.ns:
         raise UsageError(
-            f"{scenario.id} has no injection window to search",
-            hint="add --spread 10s, or use the length of your system's longest periodic cycle",
+            f"scenario {scenario.id} has no `spread`, so there is no range of injection times to search",
+            hint="add --spread with the interval of your system's slowest periodic task, such as --spread 10s",
         )
     return scenario
 

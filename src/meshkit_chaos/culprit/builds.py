@@ -68,7 +68,8 @@ def recipe_of(environment: EnvironmentDescription, repository: SourceRepository,
         elif built_in is None:
             raise UsageError(
                 f"binary {binary.name} is built in {(folder / binary.folder).resolve()}, which is outside {repository.root}",
-                hint="set its `folder` to a directory in that repository, so that the build can run in a worktree",
+                hint="set the binary's `folder` to a directory inside the repository, so that each commit can be built in its "
+                "own git worktree",
             )
         else:
             varied.append(structs.replace(binary, path=str(path), folder=str(built_in), digest="", sbom=""))

@@ -199,9 +199,12 @@ class Outbox:
             if row is None:
                 raise UsageError(f"there is no delivery {key!r}", hint="`meshkit-chaos notify status` lists the keys")
             if row["state"] in ("delivered", "superseded"):
-                raise UsageError(f"{key} is already {row['state']}", hint="there is nothing to resolve")
+                raise UsageError(f"the message {key} is already {row['state']}", hint="there is nothing to resolve")
             if row["state"] == "sending" and row["claimed_until"] > now:
-                raise UsageError(f"{row['worker']} is sending {key} right now", hint="try again when it has finished")
+                raise UsageError(
+                    f"another process ({row['worker']}) is sending the message {key} right now",
+                    hint="try again when that process has finished",
+                )
             values = _resolved(how, now=now, by=by, reference=reference)
             later = _outdated_by(connection, row) if how == "again" else ""
             if later:

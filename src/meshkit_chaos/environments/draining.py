@@ -29,12 +29,16 @@ async def drain(member: str, how: Drain | None, ask: Ask, clock: Clock | None = 
         return
     taken = await ask(member, how.check, how.within)
     if not taken.ok:
-        raise EnvironmentProblem(f"member {member} rejected the request to drain: {taken.detail}", hint="see `drain`")
+        raise EnvironmentProblem(
+            f"member {member} rejected the request to drain: {taken.detail}",
+            hint="check the `drain` settings in the environment file",
+        )
     clock = clock or SystemClock()
     until = clock.monotonic_ns() + how.within.ns
     while how.until is not None and not (seen := await ask(member, how.until, min(how.within, _ANSWER_WITHIN))).ok:
         if clock.monotonic_ns() >= until:
             raise EnvironmentProblem(
-                f"member {member} was not drained within {how.within}: {seen.detail}", hint="raise `within` below `drain`"
+                f"member {member} was not drained within {how.within}: {seen.detail}",
+                hint="increase `drain.within` in the environment file",
             )
         await asyncio.sleep(_LOOK_EVERY_S)

@@ -107,13 +107,18 @@ def _of_file(name: str, path: Path) -> str:
         with path.open("rb") as file:
             data = file.read(_LARGEST_FILE + 1)
         if len(data) > _LARGEST_FILE:
-            raise CannotRun(f"secret {name}: {path} has more than {_LARGEST_FILE} bytes", hint="is it the right file?")
+            raise CannotRun(
+                f"secret {name}: {path} has more than {_LARGEST_FILE} bytes",
+                hint="check the path; the file must contain only the secret's value",
+            )
         return single_value(data)
     except OSError as error:
         said = f"secret {name}: {path} cannot be read: {error.strerror}"
         raise CannotRun(said, hint="check the path and its permissions") from None
     except UnicodeDecodeError:
-        raise CannotRun(f"secret {name}: {path} is not text (UTF-8)", hint="is it the right file?") from None
+        raise CannotRun(
+            f"secret {name}: {path} is not text (UTF-8)", hint="check the path; the file must contain only the secret's value"
+        ) from None
 
 
 def _of_metrics(description: EnvironmentDescription) -> dict[str, SecretSource]:

@@ -148,7 +148,8 @@ def _refuse_foreign(path: Path) -> None:
     if found.st_uid != os.getuid() or stat.S_ISLNK(found.st_mode) or found.st_mode & 0o022:
         raise EnvironmentProblem(
             f"{path} can be written by another user (owner {found.st_uid}, mode {stat.filemode(found.st_mode)})",
-            hint="for safety, only files that no other user can write are used",
+            hint="for safety, the path must belong to you, must not be a symbolic link, and must be writable only by you "
+            "(chmod go-w)",
         )
 
 

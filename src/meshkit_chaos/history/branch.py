@@ -131,7 +131,7 @@ class GitBranch:
                 found[name] = blob
         if found.pop(_MARKER, "") != self._readme:
             raise HistoryProblem(
-                f"{self.where} is a branch that does not contain a history",
+                f"the git branch {self.where} already exists, but does not contain a meshkit-chaos history",
                 hint=f"choose a branch that does not exist yet, such as #{BRANCH}",
             )
         return found

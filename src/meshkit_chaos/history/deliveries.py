@@ -86,7 +86,10 @@ def read_delivery(name: str, data: bytes) -> DeliveryRecord:
     try:
         delivery = decode(data, DeliveryRecord)
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:
-        raise HistoryProblem(f"{name} cannot be read: {error}", hint="a newer version may have written it") from error
+        raise HistoryProblem(
+            f"the delivery record {name} cannot be read: {error}",
+            hint="upgrade meshkit-chaos, because a newer version may have written the record",
+        ) from error
     numbers = [value for value in structs.astuple(delivery) if isinstance(value, int)]
     texts = [value for value in structs.astuple(delivery) if isinstance(value, str)]
     if _short(delivery.key) != found[1] or delivery.revision != int(found[2]):

@@ -91,7 +91,7 @@ class FolderStore:
             with os.fdopen(descriptor, "rb") as file:
                 if not stat.S_ISREG(os.fstat(descriptor).st_mode):
                     raise HistoryProblem(
-                        f"{self._path(name)} is not a regular file", hint="remove it; only regular files belong there"
+                        f"{self._path(name)} is not a regular file", hint="remove it; the history stores only regular files"
                     )
                 data = file.read(LARGEST + 1)
         except OSError as error:
@@ -155,7 +155,10 @@ class FolderStore:
 def refuse_large(size: int, what: str) -> None:
     """Raises HistoryProblem for more bytes than a file on a shelf may have."""
     if size > LARGEST:
-        raise HistoryProblem(f"{what} is larger than {LARGEST} bytes", hint="it was not written by meshkit-chaos")
+        raise HistoryProblem(
+            f"{what} is larger than {LARGEST} bytes",
+            hint="meshkit-chaos never stores a file this large, so check where the file came from",
+        )
 
 
 def _sync(folder: Path) -> None:

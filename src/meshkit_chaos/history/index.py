@@ -163,7 +163,9 @@ class History(IndexReader):
                 )
             raise UsageError(f"the history has no run {run}", hint="`meshkit-chaos history show INVOCATION` lists runs")
         if not reason.strip():
-            raise UsageError("a reason is required", hint="explain why the run is marked, for people who see it later")
+            raise UsageError(
+                "a reason is required", hint="use --reason to explain why the run is invalid, or why it is valid again"
+            )
         mark = Mark(mark=ulid(self.clock), run=run, at=self.clock.wall_ns(), reason=reason.strip(), by=by, counts=counts)
         self.add_mark(*mark_file(mark))
         return mark

@@ -61,7 +61,8 @@ def read_mark(name: str, data: bytes) -> Mark:
         mark = decode(data, Mark)
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:
         raise HistoryProblem(
-            f"the invalidation record {name} cannot be read: {error}", hint="a newer version may have written it"
+            f"the invalidation record {name} cannot be read: {error}",
+            hint="upgrade meshkit-chaos, because a newer version may have written the record",
         ) from error
     if mark.mark != found[1] or not mark.reason.strip():
         raise HistoryProblem(f"the invalidation record {name} does not match its name, or has no reason")

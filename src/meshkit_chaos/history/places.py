@@ -68,7 +68,7 @@ def _registered(main: History, project: Project, *, make: bool, warn: Callable[[
     if make and new_entry(project, registered) is not None:
         if not registered and isinstance(main.store, FolderStore | BucketStore) and main.store.names(AREAS):
             raise HistoryProblem(
-                f"the history in {main.database.name} has the files of several projects, but its index lists none",
+                f"the history in {main.database.name} has the files of several projects, but its database lists no project",
                 hint="run `meshkit-chaos history project NAME` for the first project, then `history rebuild` in each project",
             )
         namesakes = {one.repository for one in current(registered) if project.name and one.name == project.name} - {""}

@@ -65,7 +65,9 @@ def register_in_remote(remote: FileStore, project: Project) -> list[Project]:
         if remote.add({f"{AREAS}/{len(registered):06d}.json": encode(entry)}):
             return [*registered, entry]
         if len(in_remote(remote)) == len(registered):
-            raise HistoryProblem(f"the list of projects in {remote.where}/{AREAS} has a gap", hint="restore the missing file")
+            raise HistoryProblem(
+                f"one of the numbered project files in {remote.where}/{AREAS} is missing", hint="restore the missing file"
+            )
 
 
 def require_identity(project: Project, registered: Sequence[Project], *, where: str, writes: bool) -> None:
@@ -88,8 +90,9 @@ def require_identity(project: Project, registered: Sequence[Project], *, where: 
             else "name the existing project by running `history project NAME` in its checkout"
         )
         raise HistoryProblem(
-            f"the history in {where} belongs to {owners[0]}, and it is not clear whether {project} is the same project",
-            hint=f"if it is, set {PROJECT_VARIABLE} to {owners[0]}; if not, {name_one}",
+            f"the history in {where} belongs to the project {owners[0]}, and it is not clear whether {project} is the same "
+            "project",
+            hint=f"if they are the same, set {PROJECT_VARIABLE} to {owners[0]}; if not, {name_one}",
         )
 
 
@@ -114,7 +117,10 @@ def _entry(data: bytes) -> Project:
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:
         raise HistoryProblem(f"the list of projects is damaged: {error}", hint="restore it from a backup") from error
     if not re.fullmatch(r"[a-z0-9_]{0,40}", entry.area):
-        raise HistoryProblem(f"the list of projects names the area {entry.area[:80]!r}", hint="restore it from a backup")
+        raise HistoryProblem(
+            f"the history's list of projects contains the invalid storage area name {entry.area[:80]!r}",
+            hint="restore the list from a backup",
+        )
     return entry
 
 

@@ -41,7 +41,8 @@ class SourceSecrets:
         value = self._value(reference, what)
         if not value or any(ord(character) < 32 or ord(character) == 127 for character in value):
             raise CannotRun(
-                f"{what}: {reference} is empty or contains control characters", hint="store only the value itself there"
+                f"{what}: {reference} is empty or contains control characters",
+                hint="the variable or file must contain only the secret's value, on a single line",
             )
         self.keep(value)
         return value

@@ -83,7 +83,8 @@ class Connection:
         members = {value: member for member, value in self.values.items()}
         if len(members) < len(self.values):
             raise CannotRun(
-                f"member_value {self.external.member_value!r} gives several members the same value",
+                f"`member_value` {self.external.member_value!r} gives several members the same Prometheus label value, so "
+                "their metrics cannot be told apart",
                 hint="use a value that differs between members, such as ${member.host}:${member.port.client}",
             )
         return members

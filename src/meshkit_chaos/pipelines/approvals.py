@@ -46,7 +46,7 @@ def approver(data: bytes, *, environment: str, authors: tuple[str, ...]) -> str:
     mine = [item for item in every if any(named.name == environment for named in item.environments)]
     if any(item.state == "rejected" for item in mine):
         raise CannotRun(
-            f"{environment} was rejected by {_logins(mine, 'rejected')}",
+            f"the approval request for environment {environment} was rejected by {_logins(mine, 'rejected')}",
             hint="run the pipeline again to request a new approval",
         )
     approved = [item.user.login for item in mine if item.state == "approved"]
@@ -112,11 +112,14 @@ def approval_id(data: bytes, *, stage: str) -> str:
         if item.type == "Checkpoint.Approval" and any(above.id in stages for above in _above(item, records))
     ]
     if not asked:
-        raise CannotRun(f"the stage {stage} did not wait for an approval", hint="add the check `Approvals` to the environment")
+        raise CannotRun(
+            f"the stage {stage} did not wait for an approval",
+            hint="in Azure Pipelines, add the check `Approvals` to the stage's environment",
+        )
     if len(asked) > 1:
         raise CannotRun(
             f"the stage {stage} waited for {len(asked)} approvals, so the environment's approval cannot be identified",
-            hint="use no other resource with an approval in this stage; deploy in a later stage",
+            hint="move the other resources that need an approval, such as your deployment environment, to a later stage",
         )
     try:
         return str(UUID(asked[0]))

@@ -130,7 +130,8 @@ def _check_bisect(settings: PipelineSettings) -> None:
         raise UsageError(f"--bisect {settings.bisect!r} is not a valid duration", hint="use a duration such as 1h")
     if not settings.native or settings.clusters:
         raise UsageError(
-            "--bisect must build and deploy commits itself", hint="add --native, and use --env instead of --matrix"
+            "--bisect builds and deploys each commit, so it requires --native and cannot be used with --matrix",
+            hint="add --native, and use --env instead of --matrix",
         )
 
 

@@ -84,7 +84,7 @@ def refuse_foreign(run_folder: Path, started: ev.RunStarted) -> None:
     if elsewhere and not kind_of(started.plan.environment).outlives_boots:
         raise CannotRun(
             f"the run in {run_folder} was started before this machine rebooted, so none of its processes is still running",
-            hint="remove a persistent environment with `meshkit-chaos env down`",
+            hint="if you started the environment with `env up`, remove it with `meshkit-chaos env down`",
         )
 
 
@@ -111,7 +111,8 @@ async def undo_run(run_folder: Path, clock: Clock, by: Undoer) -> Undone:
     record = _read(run_folder, by.known)
     if record.started is None:
         raise JournalDamaged(
-            f"the journal in {run_folder} does not begin with run.started", hint="this run cannot be recovered from its journal"
+            f"the journal in {run_folder} is damaged: it does not begin with run.started",
+            hint="this run cannot be recovered from its journal",
         )
     refuse_foreign(run_folder, record.started)
     folder = folder_of_environment(run_folder, record.started)

@@ -46,7 +46,9 @@ def what_if(results: Results, run: str, *, objective: str, within: Duration) -> 
     chosen = next((one for one in scenario.objectives if one.id == objective), None)
     if chosen is None or chosen.within is None:
         timed = ", ".join(one.id for one in scenario.objectives if one.within is not None) or "none"
-        raise UsageError("the run has no objective of that name with a limit", hint=f"available: {timed}")
+        raise UsageError(
+            "the requested objective does not exist in this run, or has no recovery time limit", hint=f"available: {timed}"
+        )
     changed = structs.replace(chosen, within=within)
     objectives = tuple(changed if one.id == objective else one for one in scenario.objectives)
     verdict = judge(record, scenario=structs.replace(scenario, objectives=objectives))

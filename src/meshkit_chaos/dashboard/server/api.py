@@ -201,7 +201,7 @@ def answer(api: Api, endpoint: Endpoint, asked: Asked) -> object | None:
     known = [one.name for one in endpoint.parameters]
     unknown = next((name for name in asked if name not in known), None)
     if unknown is not None:
-        raise UsageError("unknown parameter", hint=f"known: {', '.join(known) or 'none'}")
+        raise UsageError("unknown parameter in the request URL", hint=f"this endpoint accepts: {', '.join(known) or 'none'}")
     return endpoint.make(api, asked)
 
 

@@ -92,7 +92,9 @@ def _chosen(place: MemberLayer, running: Sequence[MarkedProcess], condition: Pro
         raise EnvironmentProblem(f"{words} matches only the main process of {name}, which supervises the others", hint=hint)
     if not fitting:
         others = ", ".join(sorted({_program(process) for process in running[1:]})) or "nothing"
-        raise EnvironmentProblem(f"no process of {name} matches {words}", hint=f"besides its main process, it runs {others}")
+        raise EnvironmentProblem(
+            f"no process of {name} matches {words}", hint=f"besides its main process, the member runs {others}"
+        )
     if len(fitting) > 1:
         matches = "; ".join(f"{process.pid}: {' '.join(processes.words_of(process.pid))[:80]}" for process in fitting[:5])
         hint = "add `arguments`, with a pattern that matches the command line of only one of them"

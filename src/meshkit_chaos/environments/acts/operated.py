@@ -31,7 +31,7 @@ class OperatorLevers:
         if (await _asked(place, lever)).ok:
             raise EnvironmentProblem(
                 f"the check of the action {condition.name} already succeeds for {place.spec.name} before the action runs, so "
-                "it cannot prove an effect",
+                "the check cannot show that the action took effect",
                 hint="use a check that succeeds only while the action is in effect, or choose another target",
             )
 

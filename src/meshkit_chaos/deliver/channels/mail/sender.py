@@ -56,7 +56,10 @@ def open_mail(settings: Email, context: SenderContext) -> MailSender:
     tokens = open_access_tokens(settings, context)
     if (password or tokens) and settings.security == "none":
         secret = "an access token" if tokens else "a password"
-        raise CannotRun(f"{settings.id}: {secret} is never sent without TLS", hint="write `security: starttls` or `tls`")
+        raise CannotRun(
+            f"channel {settings.id} has `security: none`, but {secret} is never sent without TLS",
+            hint="set `security: starttls` or `security: tls` for the channel",
+        )
     sender = _address(settings.sender)
     exchange = SmtpExchange(
         server=settings.server,

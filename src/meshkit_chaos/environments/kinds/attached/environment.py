@@ -249,7 +249,8 @@ class AttachedEnvironment:
         lever = self._description.levers.get(name)
         if lever is None:
             raise EnvironmentProblem(
-                f"environment {self._description.name} has no action {name}", hint="configure it under `levers`"
+                f"environment {self._description.name} has no action {name}",
+                hint="define the action under `levers` in the environment file",
             )
         what = f"the action {name} of {spec.name}"
         if name not in _UNDOES:

@@ -66,8 +66,8 @@ class ComposeDriver(Driver):
             state = resolved(request, engine.variables)
             if (await locate(engine)).remote and any(spec.binary for spec in state.members):
                 raise EnvironmentProblem(
-                    f"binaries cannot be mounted into containers on {engine.name}",
-                    hint="add the binary to the image with the service's `build`",
+                    f"local binaries cannot be mounted into containers on the remote Docker host {engine.name}",
+                    hint="copy the binary into the image, using `build` in the Compose service",
                 )
             project = ComposeProject(state)
             model = await project.model()

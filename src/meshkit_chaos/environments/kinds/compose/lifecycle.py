@@ -44,7 +44,8 @@ class ContainerLifecycle:
         if not await self._ended_by(member, _stop_signal, within_s=within.seconds + _CLEAN_UP_S):
             raise EnvironmentProblem(
                 f"{member} did not exit within {within} of the stop signal",
-                hint="raise `stop_within`; a program that does not handle the signal needs `init: true` in its service",
+                hint="increase `stop_within`; if the program does not handle the signal, set `init: true` in its Compose "
+                "service",
             )
 
     async def _ended_by(self, member: str, signal: Callable[[Container], str], *, within_s: float) -> bool:

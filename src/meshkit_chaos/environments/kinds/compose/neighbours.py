@@ -27,8 +27,10 @@ def refuse_taken_names(model: Model, neighbours: Sequence[Container]) -> None:
             for other in (one for one in neighbours if network in one.networks):
                 if taken := ours & {other.name, *(other.networks[network].get("Aliases") or ())}:
                     raise EnvironmentProblem(
-                        f"the container {other.name} already uses the name {min(taken)} in the external network {network}",
-                        hint=f"stop it, or add a compose file with `networks: {{{key}: {{external: false}}}}`",
+                        f"the container {other.name} already uses the host name {min(taken)} in the external network "
+                        f"{network}, and this environment needs the same name",
+                        hint="stop that container, or give the environment its own network by adding a compose file with "
+                        f"`networks: {{{key}: {{external: false}}}}`",
                     )
 
 

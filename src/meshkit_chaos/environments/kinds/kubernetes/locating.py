@@ -85,4 +85,7 @@ def pinned_context(state: EnvironmentState) -> KubeContext:
         if context.cluster.server == server:
             return context
         why = f"the context {context.name!r} now points to {context.cluster.server}"
-    raise EnvironmentProblem(f"environment {state.id} is in the cluster at {server}, but {why}", hint="set KUBECONFIG")
+    raise EnvironmentProblem(
+        f"environment {state.id} is in the cluster at {server}, but {why}",
+        hint="set KUBECONFIG to a file in which the environment's context points to the original cluster",
+    )

@@ -39,8 +39,8 @@ async def stop(member: str, found: Found, *, within: Duration) -> None:
     except TimeoutError:
         raise EnvironmentProblem(
             f"member {member} did not exit within {within} of SIGTERM to its main process",
-            hint="raise `stop_within`, or use the fault kill; a shell does not forward signals, so start the program with "
-            "`exec`",
+            hint="increase `stop_within`, or use the `kill` fault; if a shell script starts the program, use `exec`, because "
+            "a shell does not forward signals",
         ) from None
 
 

@@ -83,7 +83,8 @@ async def _ask(plugin: ExecPlugin, cluster: ClusterEntry) -> _Issued:
     what = f"the kubeconfig's plugin {plugin.command!r}"
     if plugin.interactive_mode == "Always":
         raise EnvironmentProblem(
-            f"{what} needs a terminal, which is not available during a rollback", hint="set interactiveMode: IfAvailable"
+            f"{what} needs a terminal, which is not available during a rollback",
+            hint="set `interactiveMode: IfAvailable` for the plugin in the kubeconfig",
         )
     spec: dict[str, object] = {"interactive": False}
     if plugin.provide_cluster_info:
