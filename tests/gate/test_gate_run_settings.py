@@ -26,9 +26,10 @@ def move(old, new):
 
 
 def follow(build, *, checkout=""):
-    """Run the first suggested command of each item in a clean checkout. Returns the commands."""
+    """Run the first suggested command of each item in a clean checkout, unless that is None. Returns the commands."""
     lines = [item["commands"][0] for item in decision(build)["items"] if item["commands"]]
-    git("checkout", "-q", "-f", checkout or build)
+    if checkout is not None:
+        git("checkout", "-q", "-f", checkout or build)
     for line in lines:
         *restores, run = (shlex.split(words)[1:] for words in line.split(" && "))
         for restore in restores:
@@ -38,6 +39,41 @@ def follow(build, *, checkout=""):
         assert ran.code in {0, 1}, ran
         assert command("history", "import", out).code == 0
     return lines
+
+
+@pytest.mark.parametrize("lab", ["an untracked copy", "committed on main", "a new cluster's file"])
+@pytest.mark.parametrize(("own", "later", "after_advice"), [(SLOW, FAST, {"a": "failed"}), (FAST, FAST, {})])
+def test_a_file_that_the_build_lacks_cannot_bring_later_settings(tmp_path, monkeypatch, lab, own, later, after_advice):
+    """The pass counts if main has not changed the settings. Otherwise the advice does not repeat the ``--env``."""
+    start(tmp_path, monkeypatch)
+    Path("mesh.yaml").write_text(MESH % own)
+    build = pushed()
+    Path("mesh.yaml").write_text(MESH % later)
+    text = (MESH % later).replace("rejoin: 200ms", "rejoin: 100ms" if lab == "a new cluster's file" else "rejoin: 200ms")
+    if lab != "an untracked copy":
+        Path("lab.yaml").write_text(text)
+    pushed()
+    Path("lab.yaml").write_text(text)
+    imported_run("--env", "lab.yaml", commit=build)
+    assert blocking(build) == ({} if own == later else {"a": "other-subject"})
+    assert not any("--env" in line for line in follow(build))
+    assert blocking(build) == after_advice
+
+
+@pytest.mark.parametrize("later", [FAST, SLOW])
+def test_the_advice_after_main_renamed_the_class_keeps_the_builds_settings(tmp_path, monkeypatch, later):
+    """The build has a pass in the old class."""
+    build = start(tmp_path, monkeypatch)
+    imported_run()
+    Path("mesh.yaml").write_text(MESH % later + "class: lab\n")
+    edit("chaos-gate.yaml", '["*"]', '["*"], environment_class: "lab-*"')
+    pushed()
+    (item,) = decision(build)["items"]
+    assert (item["code"], "copy only `class`" in item["remedy"]) == ("other-class", later == SLOW)
+    git("checkout", "-q", build)
+    Path("mesh.yaml").write_text(MESH % FAST + "class: lab\n" * (later == SLOW))
+    follow(build, checkout=None)
+    assert blocking(build) == {}
 
 
 @pytest.mark.parametrize("where", ["main's tip", "an earlier commit of main", "a moved file", "before the build"])

@@ -38,9 +38,10 @@ class InvocationStarted(Struct, frozen=True, kw_only=True, tag_field="kind", tag
     """The first line of an invocation.
 
     ``selection``: the scenario selection as the user gave it. ``scenarios``: the selected scenarios, all of which are expected
-    to run. ``lease``: the lease on a shared environment, with its fencing token; empty and 0 if there is none. ``options``: the
-    options besides ``--file`` that are needed to repeat the invocation; None if they were not recorded. ``built_from``: the
-    environment file, if the run used a native build of it. ``ci_run``: the URL of the CI run.
+    to run. ``lease``: the name of the lock on a shared environment, or empty. ``fencing``: that lock's fencing token, or 0.
+    ``options``: the options besides ``--file`` that are needed to repeat the invocation; None if they were not recorded.
+    ``built_from``: the environment file that declares the binaries, if ``--built`` supplied them. ``ci_run``: the URL of the CI
+    run.
     """
 
     schema: int = 1

@@ -101,6 +101,21 @@ class RequiredScenario:
     def newest(self) -> PastScenario | None:
         return self.own[0] if self.own else None
 
+    def can_accept(self, run: PastRun) -> bool:
+        """Whether an override can accept a run's failure. An interrupted run needs a complete run of the build after it."""
+        return acceptable(run) or run.run in self.repeated
+
+    @property
+    def repeated(self) -> frozenset[str]:
+        """The ids of the failed runs that did not complete, and that a complete result of the build followed."""
+        complete = [one for one in self.own if one.verdict in ("pass", "fail") and one.runs and all(map(whole, one.runs))]
+        return frozenset(
+            run.run
+            for result in self.every
+            for run in result.runs
+            if run.verdict == "fail" and not whole(run) and any(one.at > result.at for one in complete)
+        )
+
     def wanted(self, result: PastScenario) -> tuple[str, ...]:
         """The objectives that count in a result. If it lacks a required one, a failed one may be that under its old id."""
         required = self.requirement.objectives
@@ -183,7 +198,7 @@ def failure_accepted(about: RequiredScenario, result: PastScenario) -> bool:
     """Whether overrides accept all that failed in a result. What it left undecided, a newer result can make up for."""
     failed = [name for name, verdict in result.objectives.items() if verdict == "fail"]
     failing = [run for run in result.runs if run.verdict == "fail"]
-    return bool(failed and failing) and all(name in about.waivers for name in failed) and all(map(acceptable, failing))
+    return bool(failed and failing) and all(name in about.waivers for name in failed) and all(map(about.can_accept, failing))
 
 
 def acceptable(run: PastRun) -> bool:

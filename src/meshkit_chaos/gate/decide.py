@@ -121,7 +121,7 @@ class _Waiving:
             if entry.scenario != about.scenario or not self._wanted(entry, about):
                 continue
             general = refusal(entry, self.file, self.subject, now=self.now, checked=self.checked)
-            why = general or accepts(entry, about.every)
+            why = general or accepts(entry, about.every, repeated=about.repeated)
             why = why or beyond_raised_limit(entry, about.own, about.eased) or spent_on_nights(entry, about, policy)
             if not general and (why is None or why.code != "beyond") and accepts_nights(entry, failed, limit_of(about)):
                 seldom.setdefault(entry.objective, entry)
@@ -350,6 +350,8 @@ def _named(item: Item) -> str:
         return f"{item.scenario} ran only in a simulated environment"
     if item.code == "failed" and item.verdict == "pass":
         return f"{item.scenario} failed in recent nightly runs"
+    if item.code == "missing" and item.invocation:
+        return f"{item.scenario} lacks one of its required results"
     if item.eased and item.code == "no-objective":
         return f"{item.scenario} is less strict than on the protected branch"
     return f"{item.scenario} {_WORDS.get(item.code, item.code)}"

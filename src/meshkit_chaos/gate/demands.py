@@ -136,8 +136,8 @@ def _kept(old: Iterable[Any], new: Iterable[Any]) -> str:
 
 def _entries(old: Mapping[str, Any], new: Mapping[str, Any]) -> str:
     """One more is of no matter to those that were there."""
-    changed = [name for name, value in old.items() if new.get(name) != value]
-    return f"other {', '.join(changed)}" if changed else ""
+    changed = [(name, name in new) for name, value in old.items() if new.get(name) != value]
+    return ", ".join(f"a different {name}" if present else f"without {name}" for name, present in changed)
 
 
 def _all_there(old: Iterable[Any], new: Iterable[Any]) -> str:

@@ -13,7 +13,9 @@ from typing import Final
 from meshkit_chaos.gate.demands import RULES
 from meshkit_chaos.scenario.environment import EnvironmentDescription
 
+CLASS: Final = "`class`"
 METRIC_NAMES: Final = "`metrics.names`"
+"""With ``CLASS``, the entries of ``missing_means`` that never need a change to the settings of the system."""
 _CAPABILITIES: Final = ("network", "clock", "disk", "certificates", "tls")
 """Keys without which some faults or probes are rejected."""
 
@@ -34,6 +36,12 @@ def changed_settings(own: EnvironmentDescription, other: EnvironmentDescription)
 def _member_values(environment: EnvironmentDescription, key: str) -> set[object]:
     values = (getattr(member, key) for member in environment.members)
     return {frozenset(value.items()) if isinstance(value, dict) else value for value in values}
+
+
+def same_programs(one: EnvironmentDescription, other: EnvironmentDescription) -> bool:
+    """Whether two environments run the same system, whatever its settings."""
+    programs = [{member.command[:1] for member in environment.members} for environment in (one, other)]
+    return one.kind == other.kind and programs[0] == programs[1]
 
 
 def missing_means(required: EnvironmentDescription, own: EnvironmentDescription, scenario_text: str) -> tuple[str, ...]:

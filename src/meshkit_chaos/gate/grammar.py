@@ -286,7 +286,9 @@ class ProofText(Strict):
     review: Line | None = key(
         "The merged pull request that records the approval.", examples=["https://forge.example/mesh/pull/7"]
     )
-    environment: Line | None = key("The approval record of a protected CI environment.", examples=["production, run 4711"])
+    environment: Line | None = key(
+        "The protected CI environment and pipeline run in which the override was approved.", examples=["production, run 4711"]
+    )
     signature: Text | None = key("The approver's SSH signature of the output of `gate override --statement`.")
 
     @model_validator(mode="after")

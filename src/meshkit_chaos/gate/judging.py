@@ -10,6 +10,7 @@ from __future__ import annotations
 import shlex
 from collections.abc import Iterable
 from dataclasses import replace
+from fnmatch import fnmatchcase
 from typing import Final
 
 from msgspec import structs
@@ -19,7 +20,6 @@ from meshkit_chaos.errors import BUILD_FAILED
 from meshkit_chaos.gate.baselines import ComparedObjective, compared_objective
 from meshkit_chaos.gate.cases import (
     RequiredScenario,
-    acceptable,
     failure_accepted,
     good,
     how_it_passed,
@@ -123,8 +123,7 @@ def _absent(about: RequiredScenario) -> Item | None:
         seen = about.elsewhere[0].environment_class or "an unknown environment class"
         wanted = about.requirement.environment_class
         named = seen.startswith(f"{wanted}-")
-        remedy = f"write `environment_class: {wanted}-*` in the policy" if named else _in_class(about, wanted)
-        return item_of(about, "other-class", f"it ran on {seen}; {wanted} is required", remedy=remedy)
+        return _other_class(about, f"it ran on {seen}; {wanted} is required", lacks_suffix=named)
     if about.trail:
         last = about.trail[0]
         words = ", ".join(f"{key}={value}" for key, value in last.subject.items()) or "another build"
@@ -154,9 +153,19 @@ def _doubtful_pass(about: RequiredScenario) -> Item | None:
     return _run_again(about, "other-subject", sentence)
 
 
-def _in_class(about: RequiredScenario, wanted: str) -> str:
+def _other_class(about: RequiredScenario, sentence: str, *, lacks_suffix: bool) -> Item:
+    wanted = about.requirement.environment_class
+    if lacks_suffix:
+        return item_of(about, "other-class", sentence, remedy=f"write `environment_class: {wanted}-*` in the policy")
+    default = about.defined.environment_class if about.defined is not None else ""
+    if default and fnmatchcase(f"{default}-0", wanted):
+        return _run_first(about, "other-class", sentence, _AGAIN)
     build = shlex.join(subject_options(about.subject.pairs))
-    return f"run it with the --env of an environment whose `class` matches {wanted}, and with {build}; then import the results"
+    remedy = (
+        f"run it with the --env of an environment whose `class` matches {wanted}, and with {build}; then import the results. "
+        "If the class was only renamed, use a copy of the build's own environment file with the new `class`"
+    )
+    return item_of(about, "other-class", sentence, remedy=remedy)
 
 
 def _run_first(about: RequiredScenario, code: Code, sentence: str, remedy: str) -> Item:
@@ -208,12 +217,11 @@ def _failed(about: RequiredScenario) -> Item | None:
             sentence = with_cluster(result, f"{why}{_told(result, bad)}")
             others = {cluster_of(one) for one in about.every if one.verdict == "fail"} - {"", cluster_of(result)}
             sentence += f"; it also failed in {listed(sorted(others))}" if others else ""
-            if bad and (undecided := _without_evidence(about, bad) or _too_old(about)):
+            if bad and (undecided := _without_evidence(about, bad) or _interrupted(about) or _too_old(about)):
                 remedy = f"{_FIX}; or, before an override can accept it, {_AGAIN}"
                 command = rerun_command(replace(about, own=(undecided,)))
                 return item_of(about, "failed", sentence, remedy=remedy, commands=[command], verdict="fail")
-            failing = (run for run in result.runs if run.verdict == "fail")
-            commands = _accepting_commands(about) if bad and all(map(acceptable, failing)) else []
+            commands = _accepting_commands(about) if bad else []
             remedy = f"{_FIX}, or {_ACCEPT.format(about.merge_into and f' into {about.merge_into}')}" if commands else _FIX
             return item_of(about, "failed", sentence, remedy=remedy, commands=commands, verdict="fail")
     return None
@@ -226,6 +234,13 @@ def _without_evidence(about: RequiredScenario, objectives: list[str]) -> PastSce
         (one, run) for one in undecided for name in objectives for run, seen in missed((one,), name) if not timed(run, seen)
     )
     return next((one for one, _ in runs), None)
+
+
+def _interrupted(about: RequiredScenario) -> PastScenario | None:
+    """A result whose options to repeat, if a failed run did not complete and the scenario has not run since."""
+    waiting = (one for one in about.every if any(run.verdict == "fail" and not about.can_accept(run) for run in one.runs))
+    found = next(waiting, None)
+    return found if found is None or found in about.own else about.newest
 
 
 def _too_old(about: RequiredScenario) -> PastScenario | None:
@@ -378,7 +393,8 @@ def _lacking_clusters(about: RequiredScenario) -> dict[str, Item]:
         there = replace(about, own=tuple(own.get(cluster, ())))
         if not there.own:
             commands = [defined_command(about, cluster)] if was_run_in(about, cluster) else []
-            lacking[cluster] = _with(item_of(about, "missing", "no result for this build"), commands=tuple(commands))
+            sentence = "; ".join(filter(None, ("no result for this build", about.misplaced)))
+            lacking[cluster] = _with(item_of(about, "missing", sentence), commands=tuple(commands))
         elif item := _undecided(there) or _unproven(there):
             lacking[cluster] = item
     return lacking

@@ -140,7 +140,7 @@ def _lint_class(name: str | None, *, at: At) -> None:
     if name and not is_glob(name) and not _RECORDED_CLASS.search(name):
         at.below("environment_class").say(
             "MC306",
-            f"no run has the environment class {name!r}, because recorded classes have a suffix",
+            f"no run has the environment class {name!r}, because a run adds a suffix for its kind, size and platform",
             hint=f"write {name}-*",
         )
 
@@ -185,8 +185,8 @@ def _lint_comparison(requirement: Requirement, policy: Policy, *, at: At) -> Non
     by_rate = fisher_least(old_failures=0, old_runs=MOST_BASELINE_RUNS, new_runs=requirement.runs)
     if by_time is None and (by_rate > level or requirement.runs < rules.minimum_failures):
         message = (
-            f"{requirement.runs} runs against {MOST_BASELINE_RUNS} baseline runs can reach only p = {by_rate:.2g}, but "
-            f"{level:.2g} is needed"
+            f"too few runs to detect a regression: {requirement.runs} runs against {MOST_BASELINE_RUNS} baseline runs can "
+            f"reach only p = {by_rate:.2g}, but {level:.2g} is needed"
         )
         at.below("regression").say("MC304", message, hint="raise `runs`, or `false_alarms`")
 
@@ -284,7 +284,7 @@ def _lint_override(entry: Override, now: int | None, *, at: At) -> None:
             "MC311", "the subject has neither `commit` nor `digest`, so the override would apply to more than one build"
         )
     if entry.expires - entry.created > LONGEST_OVERRIDE.ns:
-        at.below("expires").say("MC311", f"this is more than {LONGEST_OVERRIDE} after `created`")
+        at.below("expires").say("MC311", f"`expires` is more than {LONGEST_OVERRIDE} after `created`")
     if same(entry.author, entry.approver):
         at.below("approver").say(
             "MC312", f"{entry.approver!r} is also the author", hint="another person must approve the override"
@@ -292,7 +292,8 @@ def _lint_override(entry: Override, now: int | None, *, at: At) -> None:
     if entry.renewal >= MOST_ALONE and not second_approved(entry):
         at.say(
             "MC314",
-            f"renewal {entry.renewal} of {entry.scenario}, {entry.objective}",
+            f"this is renewal {entry.renewal} of the override for {entry.scenario}, {entry.objective}, so it needs a second "
+            "approver",
             hint="add `second_approver`",
         )
     if now is not None and entry.expires <= now:

@@ -119,7 +119,8 @@ class GateLog:
             ) from error
         if len(data) > MOST_BYTES:
             raise JournalDamaged(
-                f"{self._path} is larger than {MOST_BYTES >> 20} MiB", hint="save its head hash, and start a new log"
+                f"{self._path} is larger than {MOST_BYTES >> 20} MiB",
+                hint="save the hash of its last entry, and start a new log",
             )
         return data
 

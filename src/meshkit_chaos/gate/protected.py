@@ -50,4 +50,4 @@ def run_git(folder: Path, *arguments: str) -> subprocess.CompletedProcess[bytes]
         command = ["git", "-C", str(folder), *arguments]
         return subprocess.run(command, capture_output=True, check=False, timeout=_SECONDS)
     except (OSError, subprocess.TimeoutExpired) as error:
-        raise UsageError(f"git cannot be run: {error}", hint="install git, or omit the ref option") from error
+        raise UsageError(f"git cannot be run: {error}", hint="install git, or omit --policy-ref and --overrides-ref") from error

@@ -13,7 +13,7 @@ from typing import Final
 from msgspec import structs
 
 from meshkit_chaos.gate.demands import easings, environment_easings
-from meshkit_chaos.gate.environment_changes import changed_settings, missing_means
+from meshkit_chaos.gate.environment_changes import changed_settings, missing_means, same_programs
 from meshkit_chaos.gate.protected import git_text, run_git
 from meshkit_chaos.gate.scenario_files import Defined
 from meshkit_chaos.scenario.environment import EnvironmentDescription
@@ -44,7 +44,9 @@ class Restores:
             restore = self._differs(one) or any(file == one.file and commit != one.commit for file, commit in restored)
             files = {one.scenario.id: one.file} if (one.file, one.scenario.id) in self._same_file else in_build
             one = structs.replace(one, restore=restore, stricter=self._is_stricter(one), in_build=files)
-            return self._with_environment(one, self._own_environment(one))
+            required, own = self._environment(one.environment, one.commit), self._own_environment(one)
+            one = structs.replace(one, environment_class=required.class_name if required else "", built_environment=own)
+            return self._with_environment(one, own)
 
         return tuple(map(plan, defined))
 
@@ -73,7 +75,7 @@ class Restores:
     def _own_environment(self, one: Defined) -> str:
         """Return the build's file for the system that a scenario tests, or nothing if that system is new."""
         required = self._environment(one.environment, one.commit)
-        if required is None or one.commit == self._build:
+        if required is None:
             return ""
         earlier = (other.environment for other in self._built if other.scenario.id in (one.scenario.id, one.was))
         if certain := next((path for path in (one.environment, *earlier) if self._environment(path, self._build)), ""):
@@ -81,7 +83,7 @@ class Restores:
         paths = dict.fromkeys(other.environment for other in self._built)
         others = {path: own for path in paths if (own := self._environment(path, self._build)) is not None}
         moved = [path for path in others if not self._environment(path, one.commit)]
-        alike = [path for path, own in others.items() if _same_programs(own, required)]
+        alike = [path for path, own in others.items() if same_programs(own, required)]
         return min((*moved, *alike), key=lambda path: len(environment_easings(required, others[path])), default="")
 
     def _with_environment(self, one: Defined, own_path: str) -> Defined:
@@ -136,8 +138,3 @@ class Restores:
 
 def _text(path: str, commit: str) -> str:
     return run_git(Path(), "cat-file", "blob", f"{commit}:./{path}").stdout.replace(b"\0", b"").decode(errors="replace")
-
-
-def _same_programs(one: EnvironmentDescription, other: EnvironmentDescription) -> bool:
-    programs = [{member.command[:1] for member in environment.members} for environment in (one, other)]
-    return one.kind == other.kind and programs[0] == programs[1]

@@ -7,13 +7,16 @@ another commit does not count. Any other difference, such as ``--var``, is the o
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+from itertools import chain
 
 from msgspec import structs
 
-from meshkit_chaos.gate.environment_changes import METRIC_NAMES, changed_settings
+from meshkit_chaos.gate.environment_changes import CLASS, METRIC_NAMES, changed_settings, same_programs
 from meshkit_chaos.gate.evidence import Evidence
 from meshkit_chaos.gate.policy import Policy
+from meshkit_chaos.gate.scenario_files import Defined
 from meshkit_chaos.gate.standing import Forms
 from meshkit_chaos.history.model import PastScenario
 from meshkit_chaos.judge.phrases import listed
@@ -29,19 +32,18 @@ def with_run_settings(evidence: Evidence, policy: Policy, forms: Forms) -> Evide
     for name, results in evidence.tested.items():
         samples = {_settings_key(one): one for one in reversed(results) if one.runs and one.verdict != "fail"}
         for key, sample in samples.items():
-            record = forms.recorded(sample.invocation)
-            ran = record.environments.get(name) if record is not None else None
-            if ran is None or (own := _own_environment(evidence, forms, ran)) is None:
+            if (run := _compared(evidence, forms, sample)) is None:
                 continue
-            if sample.verdict == "pass" and (commit := _other_commit(evidence, forms, own, ran)):
+            if sample.verdict == "pass" and (source := run.source_of_settings(forms)):
                 dropped = tuple(one for one in tested[name] if one.verdict == "pass" and _settings_key(one) == key)
                 tested[name] = tuple(one for one in tested[name] if one not in dropped)
                 trail[name] = tuple(sorted(_once((*dropped, *trail.get(name, ()))), key=lambda one: one.at, reverse=True))
-                keys = listed(changed_settings(own, _without_options(ran, own)))
-                used = f"{os.path.normpath(ran.path)} of commit {commit[:12]}"
-                misplaced[name] = f"its passing run used {used}, which has other settings than this build: {keys}"
+                misplaced[name] = (
+                    f"a passing run does not count, because it used the settings in {source}, which differ from this build's "
+                    f"{run.own.path} in: {listed(run.changed)}"
+                )
             else:
-                for difference in _differences(own, ran):
+                for difference in run.differences():
                     notes.setdefault(difference, []).append(name)
     return structs.replace(
         evidence,
@@ -49,11 +51,21 @@ def with_run_settings(evidence: Evidence, policy: Policy, forms: Forms) -> Evide
         trail=trail,
         misplaced=misplaced,
         other_settings=tuple(f"{listed(dict.fromkeys(names))} ran with {how}" for how, names in notes.items()),
+        foreign_environments=frozenset(_copies_of_other_commits(evidence, forms, chain.from_iterable(trail.values()))),
     )
 
 
+def _copies_of_other_commits(evidence: Evidence, forms: Forms, results: Iterable[PastScenario]) -> Iterator[str]:
+    """Yield the values of ``--env`` that a suggested command must not repeat. ``results`` are newest first."""
+    samples = {one.context.environment: one for one in reversed(list(results)) if one.runs and one.context.environment}
+    for path, sample in samples.items():
+        run = _compared(evidence, forms, sample) if forms.own_environment(path) is None else None
+        if run is not None and run.source_of_settings(forms):
+            yield path
+
+
 def _settings_key(result: PastScenario) -> tuple[str, tuple[str, ...]]:
-    """Results with the same key ran in the same environment, so one record speaks for all of them."""
+    """Results with the same key ran in the same environment, so one record is enough for all of them."""
     return result.context.settings or result.invocation, result.context.options
 
 
@@ -61,31 +73,58 @@ def _once(results: tuple[PastScenario, ...]) -> list[PastScenario]:
     return list({one.invocation: one for one in results}.values())
 
 
-def _own_environment(evidence: Evidence, forms: Forms, ran: EnvironmentDescription) -> EnvironmentDescription | None:
-    """Return the build's version of the file that a run used, even if the file has moved since."""
-    path = os.path.normpath(ran.path)
-    earlier = (one.own_environment for one in evidence.files.defined if one.environment == path) if evidence.files else ()
-    return next(filter(None, map(forms.own_environment, (path, *earlier))), None)
+@dataclass(frozen=True, slots=True)
+class _Run:
+    """The environment that a run deployed, the build's file for the same system, and the required scenarios that use it."""
+
+    ran: EnvironmentDescription
+    own: EnvironmentDescription
+    required: tuple[Defined, ...]
+
+    @property
+    def changed(self) -> tuple[str, ...]:
+        """The settings in which the run's file differs from the build's."""
+        return changed_settings(self.own, _without_options(self.ran, self.own))
+
+    def source_of_settings(self, forms: Forms) -> str:
+        """Name the file and commit whose settings the run used instead of the build's. Empty if git has no such file."""
+        if not self.changed or any({*one.lacks} - {METRIC_NAMES, CLASS} for one in self.required):
+            return ""  # a required edit, such as more members, may need the later settings
+        paths = dict.fromkeys((self.own.path, *(one.environment for one in self.required)))
+        histories = [list(forms.versions(path)) for path in paths]
+        versions = list(chain.from_iterable(histories))
+        path = os.path.normpath(self.ran.path)
+        # A file that a later commit added, such as that of a new cluster, is usable if the settings have not changed since.
+        if path not in paths and any(changed_settings(self.own, one) for history in histories for _, one in history[:1]):
+            versions += forms.versions(path)
+        used = ((commit, one) for commit, one in versions if not changed_settings(one, _without_options(self.ran, one)))
+        return next((f"{one.path} of commit {commit[:12]}" for commit, one in used), "")
+
+    def differences(self) -> Iterator[str]:
+        for name in self.ran.given:
+            if self.own.vars.get(name, self.ran.vars[name]) != self.ran.vars[name]:
+                yield f"--var {name}={self.ran.vars[name]}, but the build's {self.own.path} has {self.own.vars[name]!r}"
+        if self.changed:
+            yield f"settings that are not in the build's {self.own.path}: {listed(self.changed)}"
 
 
-def _other_commit(evidence: Evidence, forms: Forms, own: EnvironmentDescription, ran: EnvironmentDescription) -> str:
-    """Return the commit whose settings a run used instead of the build's, if git has one."""
-    if not changed_settings(own, _without_options(ran, own)):
-        return ""
-    defined = evidence.files.defined if evidence.files else ()
-    if any({*one.lacks} - {METRIC_NAMES} for one in defined if one.own_environment == own.path):
-        return ""  # the required edit, such as more members, may need the later settings
-    versions = forms.versions(os.path.normpath(ran.path))
-    return next((commit for commit, one in versions if not changed_settings(one, _without_options(ran, one))), "")
+def _compared(evidence: Evidence, forms: Forms, result: PastScenario) -> _Run | None:
+    """Find the build's version of the file that a run used. If the build has none, take the file of the scenario."""
+    record = forms.recorded(result.invocation)
+    ran = record.environments.get(result.scenario) if record is not None else None
+    if ran is None or evidence.files is None:
+        return None
+    own = forms.own_environment(os.path.normpath(ran.path))
+    names = (result.scenario, *evidence.names.get(result.scenario, ()))
+    defined = [one for one in evidence.files.defined if one.scenario.id in names]
+    if own is None:
+        paths = (one.built_environment for one in defined)
+        own = next((one for one in map(forms.own_environment, paths) if one is not None and same_programs(one, ran)), None)
+    if own is None:
+        return None
+    required = [one for one in evidence.files.defined if one.built_environment == own.path]
+    return _Run(ran, own, tuple(required or (forms.with_env_option(one, own.path) for one in defined)))
 
 
 def _without_options(ran: EnvironmentDescription, file: EnvironmentDescription) -> EnvironmentDescription:
     return structs.replace(ran, vars=ran.vars | {name: file.vars[name] for name in ran.given if name in file.vars})
-
-
-def _differences(own: EnvironmentDescription, ran: EnvironmentDescription) -> Iterator[str]:
-    for name in ran.given:
-        if own.vars.get(name, ran.vars[name]) != ran.vars[name]:
-            yield f"--var {name}={ran.vars[name]}, but the build's {own.path} has {own.vars[name]!r}"
-    if keys := changed_settings(own, _without_options(ran, own)):
-        yield f"settings that are not in the build's {own.path}: {listed(keys)}"

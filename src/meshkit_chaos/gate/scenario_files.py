@@ -19,6 +19,7 @@ class Defined(Struct, frozen=True, kw_only=True):
 
     An environment file also holds the settings of the system under test, so a run with another commit's file may not test the
     build. ``own_environment``: the build's own file, to be used instead. ``lacks``: what must be copied into that file.
+    ``environment_class``: the ``class`` in ``environment``. ``built_environment``: the build's file for the same system.
     """
 
     scenario: Scenario
@@ -32,6 +33,8 @@ class Defined(Struct, frozen=True, kw_only=True):
     in_build: dict[str, str] | None = None
     own_environment: str = ""
     lacks: tuple[str, ...] = ()
+    environment_class: str = ""
+    built_environment: str = ""
 
     @property
     def labels(self) -> PastScenario:

@@ -92,7 +92,7 @@ def with_easings(evidence: Evidence, reader: HistoryReader, policy: Policy, subj
     unread = tuple(name for name, one in decided.items() if _passed_in_part(one) and forms.recorded(one.invocation) is None)
     weaker = frozenset(_weaker_results(evidence, decided, comparing))
     held_to_git = forms.committed is not not_committed
-    foreign = frozenset(_foreign_environments(evidence, policy, subject, forms))
+    foreign = evidence.foreign_environments.union(_foreign_environments(evidence, policy, subject, forms))
     return structs.replace(
         evidence,
         eased=found,

@@ -6,7 +6,7 @@ a second approver, read from the commit under test), or for what it is about (no
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from msgspec import Struct
 
@@ -108,10 +108,11 @@ def identity(entry: Override, checked: Mapping[str, CheckedOverride]) -> str:
     return "the gate relies on branch protection for the approver's identity"
 
 
-def accepts(entry: Override, results: Sequence[PastScenario]) -> RefusedOverride | None:
+def accepts(entry: Override, results: Sequence[PastScenario], *, repeated: Collection[str] = ()) -> RefusedOverride | None:
     """Whether every result of the subject is within what an override accepts; None where it is.
 
     Only what ran to its end on an environment that was clean again can be accepted, and only what was measured.
+    ``repeated``: the ids of interrupted runs that can be accepted, because the scenario has run to its end since.
     """
     if not any(objective_of(run, entry.objective) for result in results for run in result.runs):
         return RefusedOverride("not-run", "the scenario has not run with that objective")
@@ -119,7 +120,7 @@ def accepts(entry: Override, results: Sequence[PastScenario]) -> RefusedOverride
     if not bad:
         return RefusedOverride("unused", "the objective passed, so no override is needed")
     for run, one in bad:
-        if one is None or not (_whole(run) or run.invalidated) or one.verdict not in _MEASURED_LATE:
+        if one is None or not (_whole(run) or run.invalidated or run.run in repeated) or one.verdict not in _MEASURED_LATE:
             return RefusedOverride("not-run", f"run {run.run} has no pass or fail verdict that an override could accept")
     failing = {cluster_of(one) for one in results if one.objectives.get(entry.objective) == "fail"}
     if (cluster := entry.subject.get("cluster")) and failing - {cluster, ""}:

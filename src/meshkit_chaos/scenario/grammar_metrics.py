@@ -152,7 +152,8 @@ class MetricsText(Strict):
         examples=[["etcd_server_is_leader"]],
     )
     exposition: Line | None = key(
-        "A saved metrics page from a member, relative to this file. `lint` checks the metric names and labels of all queries "
+        "The path, relative to this file, of a saved copy of a member's /metrics output. `lint` checks the metric names and "
+        "labels of all queries "
         "against it.",
         Metrics.exposition,
         examples=["metrics.txt"],
