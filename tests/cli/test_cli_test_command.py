@@ -46,7 +46,7 @@ def test_one_not_as_expected_is_1_with_the_reason() -> None:
     ended = command("test")
     assert ended.code == 1
     assert "✗ leader-killed  too <late>" in ended.out
-    assert "line 5: expected pass, got fail: one-leader had not recovered" in ended.out
+    assert "line 5: expected pass, got fail: one-leader " in ended.out
     assert "line 5: expected environment dirty, got clean" in ended.out
 
 

@@ -393,7 +393,7 @@ def approver_command(file: Path, platform: Platform, environment: str, authors: 
     if not environment:
         raise UsageError(
             "--environment is missing",
-            hint="name the approved environment, because GitHub lists the approvals of all environments in a workflow run",
+            hint="pass the name of the GitHub deployment environment whose approval should count",
         )
     click.echo(approver(_bytes(file), environment=environment, authors=authors))
     return 0

@@ -45,7 +45,7 @@ def _rule(wanted: str) -> Rule:
 
 
 def _told(rule: Rule) -> str:
-    reason = textwrap.fill(rule.reason, width=_WIDTH)
+    reason = textwrap.fill(rule.reason, width=_WIDTH, break_on_hyphens=False)
     return (
         f"{rule.id} {rule.name} ({rule.severity})\n\n{reason}\n\n"
         f"Bad:\n{textwrap.indent(rule.bad, '  ')}\n\nGood:\n{textwrap.indent(rule.good, '  ')}"

@@ -313,7 +313,7 @@ def _refuse_outside(scenarios: Sequence[Scenario], moment: str | None) -> None:
     at = window(moment, option="--moment")
     for one in scenarios:
         if not any(fault_steps(one.steps)):
-            raise UsageError(f"the scenario {one.id} has no fault for --moment (--offset) to delay", hint="remove --moment")
+            raise UsageError(f"--moment delays the first fault, but the scenario {one.id} has no fault", hint="remove --moment")
         if one.spread.ns and at > one.spread:
             hint = f"choose an earlier offset, or widen the window with --spread {at}"
             raise UsageError(
