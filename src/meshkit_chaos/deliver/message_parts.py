@@ -98,10 +98,9 @@ def links(of: Links, *, result: PastScenario, found: Since | None = None) -> tup
 
 
 def clearest_run(result: PastScenario, cause: Cause) -> PastRun | None:
-    """The run that shows a cause best: the last one that failed its objective, or the last one that is no pass."""
-    failed = [
-        run for run in result.runs if any(one.name == cause.objective and one.verdict == "fail" for one in run.objectives)
-    ]
+    """The run that shows a cause best: the slowest one that failed its objective, or the last one that is no pass."""
+    missed = [(one, run) for run in result.runs if (one := objective(run, cause)) is not None and one.verdict == "fail"]
+    failed = [run for _, run in sorted(missed, key=lambda pair: (pair[0].hi is None, pair[0].hi or pair[0].lo or 0))]
     others = [run for run in result.runs if run.verdict != "pass"]
     return next((runs[-1] for runs in (failed, others) if runs), None)
 

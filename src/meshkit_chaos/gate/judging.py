@@ -256,14 +256,14 @@ def _accepting_commands(about: RequiredScenario) -> list[str]:
 
 
 def _told(result: PastScenario, bad: Iterable[str]) -> str:
-    """What failed, in the words of the run that failed."""
+    """What failed, in the words of the slowest run that failed."""
     names = list(bad)
-    for run in result.runs:
-        for name in names:
-            one = objective_of(run, name)
-            if one is not None and one.verdict == "fail" and one.sentence:
-                others = [other for other in names if other != name]
-                return f"{name}: {one.sentence}" + (f"; {', '.join(others)} also failed" if others else "")
+    for name in names:
+        found = (objective_of(run, name) for run in result.runs)
+        if failed := [one for one in found if one is not None and one.verdict == "fail" and one.sentence]:
+            slowest = max(failed, key=lambda one: (one.hi is None, one.hi or one.lo or 0))
+            others = [other for other in names if other != name]
+            return f"{name}: {slowest.sentence}" + (f"; {', '.join(others)} also failed" if others else "")
     return result.sentence or "it failed"
 
 

@@ -43,7 +43,8 @@ def refusal(
 
 def _misread(entry: Override, file: Overrides, subject: Subject) -> RefusedOverride | None:
     if _one_commit(file.commit.strip().lower(), subject):
-        return RefusedOverride("tested-commit", f"it was read from the commit under test, {file.commit}")
+        other = "" if subject.fits(entry.subject) else f"it is for {_words(entry.subject)}, and "
+        return RefusedOverride("tested-commit", f"{other}it was read from the commit under test, {file.commit}")
     if file.instead or not file.approved(entry):
         where = file.instead or "an unreviewed commit"
         hint = "merge it into a protected branch, or add your branch to the policy's `branches`"

@@ -13,6 +13,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from msgspec import json, structs
 
+from meshkit_chaos.dashboard.gate.page import gate_page
 from meshkit_chaos.dashboard.monitoring.badges import release_badge
 from meshkit_chaos.dashboard.readiness.median_times import median_times
 from meshkit_chaos.dashboard.readiness.release_status import ACCEPTED, STATUS_MEANINGS, WORST_FIRST, ScenarioStatus
@@ -277,6 +278,15 @@ def test_an_override_that_does_not_hold_any_more_waives_nothing(change: dict[str
     one = only(told([FAILED], given_waivers=found))
     assert one.status == "fail"
     assert said in one.note
+
+
+def test_a_revoked_override_waives_nothing() -> None:
+    """The log still holds the decision that used it, and the gate's page shows its state."""
+    revoked = structs.replace(FILE, revoked={FILE.entries[0].id: "cy: it loses writes"})
+    one = only(told([FAILED], given_waivers=waivers(chain_of(FILE, FAILED), None, revoked, now=NOW)))
+    assert (one.status, "cy" in one.note) == ("fail", True)
+    page = gate_page(None, revoked, None, now=NOW, here="gate.html", known=set())
+    assert [line.state for line in page.overrides] == ["revoked"]
 
 
 def test_an_override_that_ended_waives_nothing() -> None:

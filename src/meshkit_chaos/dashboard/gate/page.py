@@ -98,6 +98,7 @@ def gate_page(
     uses = {one.id: one for one in decision.overrides} if decision is not None else {}
     in_file = {one.digest for one in overrides.entries}
     lines = [_override(one, uses, now=now, read_from_ref=overrides.protected) for one in overrides.entries]
+    lines = [structs.replace(one, state="revoked") if one.id in overrides.revoked else one for one in lines]
     lines += [_used_once(one, now=now) for one in used_overrides(stored) if one.digest not in in_file]
     items = ordered(decision)[:MAX_ITEMS] if decision is not None else ()
     return GatePage(

@@ -1,7 +1,8 @@
 """Which failures the gate accepted, by whom and until when. Pure.
 
 Takes the gate's log, its current decision and the overrides; gives waivers by commit and scenario. An override that was
-refused, has ended, is gone or was edited since it was used gives no waiver. Nor does a log that was tampered with.
+refused, has expired, is gone, or was revoked or edited since it was used gives no waiver. Nor does a log that was
+tampered with.
 """
 
 from __future__ import annotations
@@ -72,7 +73,8 @@ def waivers(chain: Chain | None, decision: Decision | None, overrides: Overrides
     granted = {one.id: one for one in overrides.entries}
     in_force, ended = {}, {}
     for of, one in used.items():
-        if problem := next(filter(None, (_problem(granted.get(name), name, one, now=now) for name in one.digests)), ""):
+        problems = (_problem(granted.get(name), name, one, now=now, revoked=overrides.revoked) for name in one.digests)
+        if problem := next(filter(None, problems), ""):
             ended[of] = problem
         else:
             first_to_end = min((granted[name] for name in one.digests), key=lambda entry: entry.expires)
@@ -127,9 +129,11 @@ def _waiver(entry: Override, used: _Used) -> Waiver:
     )
 
 
-def _problem(found: Override | None, name: str, used: _Used, *, now: int) -> str:
+def _problem(found: Override | None, name: str, used: _Used, *, now: int, revoked: Mapping[str, str]) -> str:
     """Why an override that was used is not valid any more; empty if it is."""
     accepted = f"the gate accepted it on {day(used.decided)} with the override {one_line(name)}"
+    if name in revoked:
+        return f"{accepted}, which was revoked by {one_line(revoked[name])}"
     if found is None:
         return f"{accepted}, which is not in the overrides file, so it may no longer apply"
     if found.digest != used.digests[name]:
