@@ -402,3 +402,21 @@ def test_a_release_branch_that_recovers_does_not_end_the_cause_of_a_pull_request
         for branch in (release, *["main"] * main_has_nightlies):
             recovered += (branch for one in occasions(night(world, day, PASSES, branch=branch), "issues") if one == "recovered")
     assert recovered == [release]
+
+
+@pytest.mark.parametrize(
+    ("runs", "expected"),
+    [
+        ((("bad", FAILS), ("fix", PASSES), ("fix", PASSES), ("fix", PASSES), ("bad", FAILS)), []),
+        ((("bad", FAILS), ("a", PASSES), ("b", PASSES), ("c", PASSES), ("bad", FAILS), ("bad", FAILS)), []),
+        ((("bad", FAILS), ("fix", PASSES), ("fix", PASSES), ("fix", PASSES), ("fix", FAILS)), ["first-failure"]),
+        ((("bad", FAILS), ("bad", PASSES), ("bad", PASSES), ("bad", PASSES), ("bad", FAILS)), ["first-failure"]),
+        ((("old", PASSES), ("new", PASSES), ("old", FAILS)), ["first-failure"]),
+    ],
+)
+def test_the_known_failure_of_an_older_commit_is_not_reported_again(runs, expected):
+    """Someone runs that commit again to release it. Any other failure is news."""
+    world = World(routes(more=NIGHTLY))
+    for day, (commit, shown) in enumerate(runs):
+        actions = night(world, day, shown, commit=commit)
+    assert [one for one in occasions(actions, "chat") if one != "summary"] == expected

@@ -213,10 +213,21 @@ def occurrences(around: CauseHistory) -> tuple[Occurrence, ...]:
     for result in sorted(around.results, key=lambda one: one.scenario):
         for cause in causes_of(result):
             line = _same_file(around.of(cause), result)
-            if any(clean(one, cause) for one in line if _newer(one, result)):
+            if any(clean(one, cause) for one in line if _newer(one, result)) or _fixed_since(line, result, cause):
                 continue
             found.append(Occurrence(cause, result, _row(line, result)))
     return tuple(found)
+
+
+def _fixed_since(line: Sequence[PastScenario], result: PastScenario, cause: Cause) -> bool:
+    """Whether a result only repeats the known failure of an older commit, which the branch's newest commit does not have."""
+    if cause.kind in UNPROVEN or not (commit := result.subject.get("commit")):
+        return False
+    earlier = [one for one in line if _newer(result, one)]
+    commits = list(dict.fromkeys(one.subject.get("commit") for one in reversed(earlier)))  # in the order of their first tests
+    if not any(one.subject.get("commit") == commit and shows(one, cause) for one in earlier) or commits[-1] == commit:
+        return False
+    return clean(next(one for one in earlier if one.subject.get("commit") == commits[-1]), cause)
 
 
 def _newer(one: PastScenario, than: PastScenario) -> bool:

@@ -295,6 +295,8 @@ def _nightly_context(evidence: Evidence, stated: Mapping[str, str], *, on_trunk:
     results = [one for held in (evidence.tested, evidence.trail) for ones in held.values() for one in ones]
     file_only = RunContext().with_file(results[0].context.file) if results else RunContext()
     model = next((one for one in results if stated.get("cluster") in (None, cluster_of(one))), None)
+    if "cluster" in stated:  # the default environment is probably another cluster's
+        file_only = structs.replace(file_only, options=(*file_only.options, "--env", "…"))
     context = model.context.without_values() if model is not None else file_only
     if (files := evidence.files) is None or not on_trunk:
         return context
@@ -370,7 +372,7 @@ def _limits(evidence: Evidence) -> Iterable[str]:
 
 def _unread(evidence: Evidence) -> Iterable[str]:
     """A decision that did not look at something says so."""
-    if evidence.not_there:
+    if evidence.not_there and not (evidence.files and evidence.files.invalid):
         yield f"not required, because {evidence.belongs} does not have it: {listed(evidence.not_there)}"
     if evidence.unread:
         names = listed(evidence.unread)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
+from itertools import product
 from typing import Final
 
 from msgspec import Struct, structs
@@ -144,7 +145,7 @@ def gather(
         tested=tested,
         set_aside=_by_scenario(one for one in found if not one.counts),
         vanished=_vanished(reader, subject, recent, found=found),
-        trail=_trail(reader, suspects, tested),
+        trail=_trail(reader, suspects, tested, asked),
         baseline=_baseline(reader, policy, subject, asked=asked, renamed=renamed, now=now),
         exercised=_exercised(reader, policy, known, now=now),
         nightly_expected=at,
@@ -203,7 +204,10 @@ def _with_others(scenarios: Iterable[str], names: Mapping[str, tuple[str, ...]])
 
 
 def _trail(
-    reader: HistoryReader, suspects: tuple[str, ...], tested: dict[str, tuple[PastScenario, ...]]
+    reader: HistoryReader,
+    suspects: tuple[str, ...],
+    tested: dict[str, tuple[PastScenario, ...]],
+    asked: tuple[SelectedScenarios, ...],
 ) -> dict[str, tuple[PastScenario, ...]]:
     """What lay before the newest result of the subject: what came later is no part of how it came to that."""
     until: dict[int | None, list[str]] = {}
@@ -214,6 +218,13 @@ def _trail(
         failed = next((one for one in own or () if one.verdict == "fail"), None)
         if failed is not None and cluster_of(failed):  # one night of many clusters fills the whole trail
             asks.append(only_in(cluster_of(failed), Ask(scenarios=(name,), before=failed.at + 1, newest=TRAIL)))
+    lacking: dict[str, dict[str, None]] = {}
+    for one in asked:
+        for cluster, name in product(one.requirement.clusters, one.scenarios):
+            if cluster not in map(cluster_of, tested.get(name, ())):
+                lacking.setdefault(cluster, {})[name] = None
+    # Earlier runs in a cluster show which environment a suggested command must use there.
+    asks += [only_in(cluster, Ask(scenarios=tuple(names), newest=EARLIER)) for cluster, names in lacking.items()]
     asks += [Ask(scenarios=tuple(names), before=before, newest=TRAIL) for before, names in until.items()]
     return _by_scenario({(one.invocation, one.scenario): one for ask in asks for one in reader.results(ask)}.values())
 

@@ -407,7 +407,8 @@ def _not_in_each_cluster(about: RequiredScenario, lacking: dict[str, Item]) -> I
     misspelt = f"; not in the requirement: {listed(unnamed)}" if unnamed else ""
     wanted = about.requirement.environment_class
     there = f"there, in an environment whose `class` matches {wanted}" if wanted else "there"
-    remedy = f"run it for this build {there}, adding --subject cluster={first}, and import the results{misspelt}"
+    options = "" if lacking[first].commands else f", with that cluster's --env and --subject cluster={first}"
+    remedy = f"run it for this build {there}{options}, and import the results{misspelt}"
     remedy = lacking[first].remedy or ": ".join((remedy, *lacking[first].commands))
     return structs.replace(lacking[first], sentence=f"cluster {first}: {lacking[first].sentence}{more}", remedy=remedy)
 

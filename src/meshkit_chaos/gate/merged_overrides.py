@@ -25,8 +25,8 @@ def with_releasable_commit(
     current = (entry for entry in reversed(overrides.entries) if entry.expires > decision.at)
     for commit in list(dict.fromkeys(entry.subject.get("commit", "") for entry in current))[:_NEWEST]:
         other = structs.replace(subject, pairs=subject.pairs | {"commit": commit})
-        if differs_only_in(file, commit, subject.commit) and decide(other).open:
+        if differs_only_in(file, commit, subject.commit) and (releasable := decide(other)).open:
             remedy = f"release commit {commit} instead: the gate is open for it, and it differs only in {file}"
             items = (structs.replace(one, remedy=remedy, commands=()) if one.blocks else one for one in decision.items)
-            return structs.replace(decision, items=tuple(items))
+            return structs.replace(decision, items=tuple(items), committed=releasable.committed)
     return decision

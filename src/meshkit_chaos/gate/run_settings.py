@@ -30,12 +30,12 @@ def with_run_settings(evidence: Evidence, policy: Policy, forms: Forms) -> Evide
     tested, trail, misplaced = dict(evidence.tested), dict(evidence.trail), {}
     notes: dict[str, list[str]] = {}
     for name, results in evidence.tested.items():
-        samples = {_settings_key(one): one for one in reversed(results) if one.runs and one.verdict != "fail"}
+        samples = {_settings_key(one): one for one in reversed(results) if one.runs}
         for key, sample in samples.items():
             if (run := _compared(evidence, forms, sample)) is None:
                 continue
-            if sample.verdict == "pass" and (source := run.source_of_settings(forms)):
-                dropped = tuple(one for one in tested[name] if one.verdict == "pass" and _settings_key(one) == key)
+            dropped = tuple(one for one in results if one.verdict == "pass" and _settings_key(one) == key)
+            if dropped and (source := run.source_of_settings(forms)):
                 tested[name] = tuple(one for one in tested[name] if one not in dropped)
                 trail[name] = tuple(sorted(_once((*dropped, *trail.get(name, ()))), key=lambda one: one.at, reverse=True))
                 misplaced[name] = (
