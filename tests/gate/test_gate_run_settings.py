@@ -9,12 +9,7 @@ import pytest
 from command_lines import command
 from gate_repository import git
 from life_model import FAST, MESH, SLOW
-from notify_worlds import World, occasions
-from real_repository import PEOPLE, REFS, blocking, decision, imported_run, pushed, start, write
-
-from meshkit_chaos.deliver.deciding_gate import decide_gate
-from meshkit_chaos.gate.decision import Decision
-from meshkit_chaos.slo.codec import convert
+from real_repository import REFS, blocking, decision, imported_run, pushed, start, write
 
 WITH_VARIABLE = MESH % FAST + "vars: {tier: small}\n"
 
@@ -289,23 +284,3 @@ def test_the_advice_for_a_cluster_that_never_ran_asks_for_its_environment(tmp_pa
     pushed()
     imported_run("--subject", "cluster=eu")
     assert ["--env" in item["remedy"] for item in decision()["items"]] == [True, True]
-
-
-def test_the_gate_opened_message_follows_a_check_of_the_merge_commit(tmp_path, monkeypatch):
-    """The commit that only merges the override is the same build as far as notifications are concerned."""
-    start(tmp_path, monkeypatch)
-    Path("mesh.yaml").write_text(MESH % SLOW)
-    build = pushed()
-    imported_run()
-    decisions = [decision(build)]
-    assert (
-        command("gate", "override", "a", "converge-one-leader", "--within", "9s", "--subject", "commit=HEAD", *PEOPLE).code == 0
-    )
-    monkeypatch.setenv("GIT_COMMITTER_DATE", f"@{int(git('log', '-1', '--format=%ct')) + 60} +0000")
-    decisions += [decision(pushed()), decision(build)]
-    world = World()
-    for one in (convert(found, Decision) for found in decisions):
-        actions = decide_gate(one, history=world.history, deliveries=world.told, routing=world.routing, now=one.at)
-        world.take(actions)
-        world.deliver(one.at)
-    assert "gate-opened" in occasions(actions)

@@ -147,7 +147,8 @@ class Decision(Struct, frozen=True, kw_only=True):
     ``limits``: the ref and commit whose scenario files set the limits. ``branch``: the branch on which the build was tested,
     unless that is the default branch, which is then named in ``default_branch``. ``committed``: the date of the build's commit,
     or 0; if the commit only merges an override, the date of the commit to release instead. ``ci_run``: the URL of the CI run
-    that checked the gate. ``accepted``: the overrides that were used, in full. ``unmerged``: the commit is not on the policy's branch.
+    that checked the gate. ``accepted``: the overrides that were used, in full. ``unmerged``: the commit is not on the
+    policy's branch.
     """
 
     schema: int = 1
