@@ -284,3 +284,18 @@ def test_the_advice_for_a_cluster_that_never_ran_asks_for_its_environment(tmp_pa
     pushed()
     imported_run("--subject", "cluster=eu")
     assert ["--env" in item["remedy"] for item in decision()["items"]] == [True, True]
+
+
+@pytest.mark.parametrize("changed", ["ctl.sh", "other.sh"])
+def test_the_advice_names_a_changed_script_of_a_new_scenario(tmp_path, monkeypatch, changed):
+    """The script is not restored, because it may also hold the build's settings."""
+    start(tmp_path, monkeypatch)
+    for name in ("ctl.sh", "other.sh"):
+        Path(name).write_text("old")
+    build = pushed()
+    imported_run()
+    Path(changed).write_text("new")
+    write("a", "new", more='    prerequisites: [{check: {command: ["${environment.dir}/ctl.sh", ready]}}]\n')
+    pushed()
+    item = next(one for one in decision(build)["items"] if one["scenario"] == "new")
+    assert (changed in item["remedy"], changed in item["commands"][0]) == (changed == "ctl.sh", False)

@@ -17,10 +17,11 @@ from meshkit_chaos.history.model import PastScenario
 
 
 class Against(Struct, frozen=True, kw_only=True):
-    """A failure, and why it counts, in words that go before what failed."""
+    """A failure, and why it counts, in words that go before what failed. ``of_other_commit``: only the binaries match."""
 
     result: PastScenario
     why: str
+    of_other_commit: bool = False
 
 
 def held_against(
@@ -96,7 +97,7 @@ def same_bytes(result: PastScenario) -> Against:
     """A failure of the same build under another name. Setting it aside takes an approval here, too."""
     name = result.subject.get("commit") or ", ".join(f"{key}={value}" for key, value in result.subject.items())
     why = f"the same binaries failed as {name or 'an unnamed build'} at {minute(result.at)}"
-    return Against(result=result, why=why if result.counts else f"{why}, {_aside(result)}")
+    return Against(result=result, why=why if result.counts else f"{why}, {_aside(result)}", of_other_commit=True)
 
 
 def _built(result: PastScenario) -> frozenset[tuple[str, str]]:

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any, Final
 
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from meshkit_chaos.faults import CATALOGUE, ParameterValue
 from meshkit_chaos.judge.phrases import say
@@ -63,6 +63,12 @@ def easings(stands: m.Scenario, ran: m.Scenario) -> tuple[Easing, ...]:
 def environment_easings(stands: EnvironmentDescription, ran: EnvironmentDescription) -> tuple[Easing, ...]:
     """The same for where it ran: who is a leader, where the numbers come from and how a fault is injected decide as much."""
     return tuple(Easing(sentence=told) for told in _compared(stands, ran, "environment"))
+
+
+def has_gentler_steps(scenario: m.Scenario, *, than: m.Scenario) -> bool:
+    """Whether a scenario injects other or milder faults. Renaming a step changes nothing."""
+    old, new = ([structs.replace(step, id="") for step in _faults(one.steps)] for one in (than, scenario))
+    return len(old) > len(new) or any(next(_step(*pair), "") for pair in zip(old, new, strict=False))
 
 
 def _diluted(stands: m.Scenario, ran: m.Scenario) -> Iterator[str]:

@@ -218,7 +218,8 @@ def _failed(about: RequiredScenario) -> Item | None:
             others = {cluster_of(one) for one in about.every if one.verdict == "fail"} - {"", cluster_of(result)}
             sentence += f"; it also failed in {listed(sorted(others))}" if others else ""
             if bad and (undecided := _without_evidence(about, bad) or _interrupted(about) or _too_old(about)):
-                remedy = f"{_FIX}; or, before an override can accept it, {_AGAIN}"
+                needs = "a recent result" if undecided is _too_old(about) else "a complete run"
+                remedy = f"{_FIX}; or, because an override needs {needs}, first {_AGAIN}"
                 command = rerun_command(replace(about, own=(undecided,)))
                 return item_of(about, "failed", sentence, remedy=remedy, commands=[command], verdict="fail")
             commands = _accepting_commands(about) if bad else []

@@ -36,10 +36,11 @@ def spread(nights: Iterable[PastScenario]) -> tuple[PastScenario, ...]:
 def by_todays_limits(nights: Iterable[PastScenario], own: Sequence[PastScenario]) -> tuple[PastScenario, ...]:
     """Nights that failed only by limits that were stricter than those of the build are no failures of it."""
     today = {one.name: one.limit or 0 for result in own[:1] for run in result.runs for one in run.objectives}
-    return tuple(structs.replace(one, verdict="pass") if _would_pass(one, today) else one for one in nights)
+    return tuple(structs.replace(one, verdict="pass") if would_pass(one, today) else one for one in nights)
 
 
-def _would_pass(night: PastScenario, today: Mapping[str, int]) -> bool:
+def would_pass(night: PastScenario, today: Mapping[str, int]) -> bool:
+    """Whether a result failed only by times that are within ``today``'s limits, in ns by objective."""
     missed = [one for run in night.runs if run.verdict == "fail" for one in run.objectives if one.verdict == "fail"]
     met = [one.limit is not None and one.hi is not None and one.hi <= today.get(one.name, 0) for one in missed]
     return night.verdict == "fail" and bool(met) and all(met)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Final
 
@@ -87,18 +87,25 @@ def defined_command(about: RequiredScenario, cluster: str = "") -> str:
 
 
 def with_environment_step(item: Item, about: RequiredScenario) -> Item:
-    """Add the manual step that is needed if the build's own environment file lacks something that the scenario needs."""
+    """Add a manual step if the build's own environment file or scripts lack something that the scenario needs."""
     planned = (_planned(about, cluster) for cluster in ("", *about.requirement.clusters))
     restored = (one for one in planned if one and any(line.startswith(tuple(_restore(one))) for line in item.commands))
-    steps = dict.fromkeys(
-        f"copy only {', '.join(one.lacks)} from {one.environment} of commit {one.commit[:12]} into {one.own_environment}"
-        for one in restored
-        if one.lacks
-    )
+    steps = dict.fromkeys(step for one in restored for step in _manual_steps(one))
     if not steps:
         return item
     remedy = f"in a checkout of the build, first {', and '.join(steps)}, without committing; then {item.remedy}"
     return structs.replace(item, remedy=remedy)
+
+
+def _manual_steps(one: Defined) -> Iterator[str]:
+    commit = f"commit {one.commit[:12]}"
+    if one.lacks:
+        yield f"copy only {', '.join(one.lacks)} from {one.environment} of {commit} into {one.own_environment}"
+    if one.changed_scripts:
+        yield (
+            f"take over any changes that the scenario needs from {', '.join(one.changed_scripts)} of {commit}, but none that "
+            "configure the system"
+        )
 
 
 def was_run_in(about: RequiredScenario, cluster: str) -> bool:

@@ -33,6 +33,7 @@ class Restores:
         self._same_file = {(one.file, one.scenario.id): one for one in built}
         self._same_id = {one.scenario.id: one for one in built}
         self._text, self._changes, self._means = cache(_text), cache(self._changes_until), cache(self._means_of)
+        self._scripts = cache(self._changed_scripts)
 
     def planned(self, defined: Sequence[Defined]) -> tuple[Defined, ...]:
         """Add to each required scenario what a suggested command must restore."""
@@ -90,7 +91,16 @@ class Restores:
         if not self._build or one.commit == self._build or not one.restore:
             return one
         needs, own_environment, lacks = self._means(one.file, one.commit, one.environment, own_path)
-        return structs.replace(one, needs=needs, own_environment=own_environment, lacks=lacks)
+        changed = self._scripts(one.file, one.commit, one.environment if lacks or one.environment in needs else "")
+        return structs.replace(one, needs=needs, own_environment=own_environment, lacks=lacks, changed_scripts=changed)
+
+    def _changed_scripts(self, file: str, commit: str, path: str) -> tuple[str, ...]:
+        """Return the changed files that a scenario file names, or that the actions and checks of an environment name."""
+        changed = self._named_files(self._text(file, commit), file, commit, status="M")
+        if (required := self._environment(path, commit)) is not None:
+            means = repr((required.levers, required.named_levers, required.roles, required.observe, required.clients))
+            changed += self._named_files(means, path, commit, status="M")
+        return tuple(dict.fromkeys(changed))
 
     def _means_of(self, file: str, commit: str, path: str, own_path: str) -> tuple[tuple[str, ...], str, tuple[str, ...]]:
         """Return ``needs``, ``own_environment`` and ``lacks``. The build's settings of the system are never replaced."""
@@ -120,12 +130,16 @@ class Restores:
 
     def _added_files(self, file: str, commit: str, *, text_at: str = "") -> tuple[str, ...]:
         """Return the files that a YAML file names and the build lacks, such as the script of a probe or a custom action."""
-        added = [name for name, status in self._changes(commit).items() if status == "A" and name != file]
-        words = {word.removeprefix("${environment.dir}/") for word in _WORD.findall(self._text(file, text_at or commit))}
+        return self._named_files(self._text(file, text_at or commit), file, commit, status="A")
+
+    def _named_files(self, text: str, file: str, commit: str, *, status: str) -> tuple[str, ...]:
+        """Return the files with a git status that a text from ``file`` names, except for environment files."""
+        changed = [name for name, letter in self._changes(commit).items() if letter == status and name != file]
+        words = {word.removeprefix("${environment.dir}/") for word in _WORD.findall(text)}
         globs = {_PLACEHOLDER.sub("*", word) for word in words}
         patterns = {os.path.normpath(Path(file).parent / one) for one in globs if one.rpartition("/")[2].strip("*")}
         wild = [one for one in patterns if "*" in one]
-        found = (name for name in added if name in patterns or any(fnmatchcase(name, one) for one in wild))
+        found = (name for name in changed if name in patterns or any(fnmatchcase(name, one) for one in wild))
         return tuple(name for name in found if self._environment(name, commit) is None)
 
     def _changes_until(self, commit: str) -> dict[str, str]:

@@ -15,12 +15,15 @@ from typing import Final
 from msgspec import structs
 
 from meshkit_chaos.gate.against import as_another, same_bytes
+from meshkit_chaos.gate.demands import has_gentler_steps
 from meshkit_chaos.gate.evidence import FAILURES, LOOKBACK, Evidence
+from meshkit_chaos.gate.mending import would_pass
 from meshkit_chaos.gate.policy import Policy
 from meshkit_chaos.gate.standing import Forms
 from meshkit_chaos.gate.subject import Subject
 from meshkit_chaos.history.model import Ask, HistoryReader, PastScenario, Recorded
-from meshkit_chaos.scenario.environment import EnvironmentDescription
+from meshkit_chaos.scenario.environment import DependencyDescription, EnvironmentDescription, MemberDescription
+from meshkit_chaos.scenario.model import Scenario
 
 _INTERPRETERS: Final = re.compile(
     r"(python|pypy|java|node|deno|bun|ruby|perl|php|lua|dotnet|mono|erl|beam|julia|pwsh|bash|dash|zsh|sh|busybox|env)[\d.]*"
@@ -34,7 +37,7 @@ def with_same_builds(evidence: Evidence, reader: HistoryReader, policy: Policy, 
     """The same evidence, with failures of the subject's own bytes under other commits. By digest they are its own anyway."""
     newest = {name: results[0] for name, results in evidence.tested.items() if _digests(results[0])}
     if policy.match == "digest" or not newest:
-        return evidence
+        return _without_withdrawn_tests(evidence, forms)
     against = dict(evidence.against)
     since = min(one.at for one in newest.values()) - LOOKBACK.ns
     names = {name: (name, *evidence.names.get(name, ())) for name in newest}
@@ -47,7 +50,30 @@ def with_same_builds(evidence: Evidence, reader: HistoryReader, policy: Policy, 
             held = same_bytes(structs.replace(failed, scenario=name))
             held = held if failed.scenario == name else as_another(failed.scenario, held)
             against[name] = (*against.get(name, ()), held)
+    return _without_withdrawn_tests(structs.replace(evidence, against=against), forms)
+
+
+def _without_withdrawn_tests(evidence: Evidence, forms: Forms) -> Evidence:
+    """Drop the failures of other commits that needed a limit or a fault which the protected branch no longer requires."""
+    if not evidence.held_to_git or (files := evidence.files) is None:
+        return evidence
+    against = {}
+    for name, held in evidence.against.items():
+        required = [one.scenario for one in files.defined if one.scenario.id == evidence.stands_for.get(name, name)]
+        withdrawn = (one for one in held if one.of_other_commit and required)
+        dropped = [one for one in withdrawn if all(_is_withdrawn(one.result, form, evidence, forms) for form in required)]
+        if kept := tuple(one for one in held if one not in dropped):
+            against[name] = kept
     return structs.replace(evidence, against=against)
+
+
+def _is_withdrawn(failed: PastScenario, required: Scenario, evidence: Evidence, forms: Forms) -> bool:
+    if would_pass(failed, {one.id: one.within.ns for one in required.objectives if one.within is not None}):
+        return True
+    record = forms.recorded(failed.invocation)
+    names = (failed.scenario, *evidence.names.get(failed.scenario, ()))
+    ran = next((record.scenarios[name] for name in names if name in record.scenarios), None) if record else None
+    return ran is not None and has_gentler_steps(required, than=ran)
 
 
 def _same_settings(failed: PastScenario, own: PastScenario, forms: Forms) -> bool:
@@ -67,8 +93,12 @@ def _named_files(environment: EnvironmentDescription) -> set[str]:
     Only the last part of a path is used, because the runner's checkout is not the gate's.
     """
     texts = list(environment.env.values())
-    for member in environment.members:
-        texts += (*member.command[1:], *member.env.values(), *member.files.values())
+    programs: list[MemberDescription | DependencyDescription] = [*environment.members, *environment.dependencies]
+    for one in programs:
+        texts += (*one.command[1:], *one.env.values(), *one.files.values())
+        # The digest is that of the program that a launcher script starts, so it does not cover the script.
+        launcher = _filled(environment, one.command[0]) if one.command else ""
+        texts += [f"/{launcher}"] if "/" in launcher and not launcher.startswith("/") else []
     words = (word for text in texts for word in _SEPARATORS.split(_filled(environment, text)))
     paths = (word.rstrip("/") for word in words if word.startswith(("/", "${environment.dir}")) and not word.startswith("//"))
     return {_PLACEHOLDER.sub("*", path.rpartition("/")[2]) for path in paths} - {""}
@@ -93,7 +123,7 @@ def _digests(result: PastScenario) -> frozenset[tuple[str, str]]:
 def _one_mesh(first: EnvironmentDescription | None, second: EnvironmentDescription | None) -> bool:
     if first is None or second is None or not all(_compiled(first, member.command) for member in first.members):
         return False
-    return all(getattr(first, key) == getattr(second, key) for key in ("members", "vars", "env", "joined"))
+    return all(getattr(first, key) == getattr(second, key) for key in ("members", "dependencies", "vars", "env", "joined"))
 
 
 def _compiled(place: EnvironmentDescription, command: tuple[str, ...]) -> bool:

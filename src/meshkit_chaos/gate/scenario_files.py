@@ -20,6 +20,8 @@ class Defined(Struct, frozen=True, kw_only=True):
     An environment file also holds the settings of the system under test, so a run with another commit's file may not test the
     build. ``own_environment``: the build's own file, to be used instead. ``lacks``: what must be copied into that file.
     ``environment_class``: the ``class`` in ``environment``. ``built_environment``: the build's file for the same system.
+    ``changed_scripts``: files that the scenario uses, and that the build has in another version. They are never restored,
+    because they may hold settings too.
     """
 
     scenario: Scenario
@@ -35,6 +37,7 @@ class Defined(Struct, frozen=True, kw_only=True):
     lacks: tuple[str, ...] = ()
     environment_class: str = ""
     built_environment: str = ""
+    changed_scripts: tuple[str, ...] = ()
 
     @property
     def labels(self) -> PastScenario:

@@ -48,8 +48,7 @@ class PipelineSettings(Struct, frozen=True, kw_only=True):
     ``branch``: the protected one, where the gate's policy and overrides are read.
     ``routes``: who is told what; empty: nobody is told. ``secrets``: the variables that its channels read, but for GitHub's own
     token; ``tickets``: whether one of them takes that. ``run_secrets``: the variables that environments read.
-    ``allow_commands``: runs may start commands that documents name, in the nightly, on-demand and recovery
-    jobs.
+    ``allow_commands``: the nightly, on-demand and recovery jobs may execute the commands in the YAML files.
     ``pages``: the dashboard is deployed to GitHub Pages, where others may read it. ``command``: how to write the files again.
     ``clusters``: each has a job with its own runner and secrets; ``environments`` and ``run_secrets`` are those of them all.
     ``bisect``: how long a night searches for the commit after a first failure; ``compare``: the environment in which pull

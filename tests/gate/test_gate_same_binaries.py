@@ -1,0 +1,78 @@
+"""When the failure of another commit with the same binaries blocks a build."""
+
+from __future__ import annotations
+
+import pytest
+from gate_worlds import NOW, SUBJECT, history, policy, result
+from life_model import SCENARIO, SCENARIOS
+from life_oracle import Scenario
+from msgspec import structs
+
+from meshkit_chaos.gate.decide import decide
+from meshkit_chaos.gate.evidence import gather
+from meshkit_chaos.gate.same_build import with_same_builds
+from meshkit_chaos.gate.scenario_files import Defined, ScenarioFiles
+from meshkit_chaos.gate.standing import Forms
+from meshkit_chaos.history.model import Recorded
+from meshkit_chaos.scenario.load import load_environment, load_scenarios
+
+ENVIRONMENT = "version: 1\nname: lab\nkind: process\nmembers: {count: 1, name: node}\ncommand: ['%s']\n"
+STORE = "dependencies: [{name: store, command: [/opt/store, '--ttl=%d']}]\n"
+FAILED = SCENARIOS + SCENARIO.format(one=Scenario(0, "leader-killed", 5))
+
+
+def is_open(*, required=FAILED, program="/opt/meshd", changed=(), dependencies=("", ""), held_to_git=True):
+    """Another commit took 8 s against a limit of 5 s. The build passed."""
+    old, new = (load_scenarios(text.encode(), path="s.yaml").value.scenarios[0] for text in (FAILED, required))
+    records = {
+        invocation: Recorded(
+            file="s.yaml",
+            scenarios={form.id: form},
+            environments={form.id: load_environment((ENVIRONMENT % program + more).encode(), path="lab.yaml").value},
+        )
+        for invocation, form, more in zip(("old", "new"), (old, new), dependencies, strict=True)
+    }
+    reader = history(result("fail", commit="002471e", hours=30, invocation="old"), result("pass", hours=1, invocation="new"))
+    files = ScenarioFiles(where="main", defined=(Defined(scenario=new, file="s.yaml", commit="1" * 40),))
+    evidence = structs.replace(gather(reader, policy(), SUBJECT, now=NOW, files=files), held_to_git=held_to_git)
+    forms = Forms(records.get, changed_files=lambda _one, _other: changed)
+    return decide(policy(), with_same_builds(evidence, reader, policy(), SUBJECT, forms), subject=SUBJECT, now=NOW).open
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "opens"),
+    [
+        ("within: 5s", "within: 9s", True),
+        ("within: 5s", "within: 7s", False),
+        ("within: 5s", "within: 3s", False),
+        ("hold: 5s", "hold: 2s", True),
+        ("hold: 5s", "hold: 9s", False),
+        ("fault: kill", "fault: pause", True),
+        ("id: dies", "id: renamed", False),
+        ("{converge:", "{id: renamed, converge:", False),
+    ],
+)
+def test_a_failure_of_a_scenario_that_main_has_made_easier_does_not_block_other_commits(old, new, opens):
+    """Without a protected branch, nothing shows that the change was reviewed."""
+    assert is_open(required=FAILED.replace(old, new)) == opens
+    assert not is_open(required=FAILED.replace(old, new), held_to_git=False)
+
+
+@pytest.mark.parametrize(
+    ("program", "changed", "opens"),
+    [
+        ("${environment.dir}/ctl.sh", "ctl.sh", True),
+        ("./bin/start", "deploy/bin/start", True),
+        ("${environment.dir}/ctl.sh", "README.md", False),
+        ("/usr/bin/etcd", "etcd/README.md", False),
+    ],
+)
+def test_a_changed_launcher_script_makes_a_new_build(program, changed, opens):
+    """The recorded digest is that of the server which the script starts."""
+    assert is_open(program=program, changed=(changed,)) == opens
+
+
+@pytest.mark.parametrize(("ttl", "opens"), [(10, False), (2, True)])
+def test_a_changed_dependency_makes_a_new_build(ttl, opens):
+    """A shorter lease in the store may be the fix."""
+    assert is_open(dependencies=(STORE % 10, STORE % ttl)) == opens
