@@ -61,10 +61,12 @@ class CpuLimits:
             return None
         inside = processes_in(group)
         _, began, used, held_back = _since(member)
+        # Read the usage before the clock: a stall between the two reads must not count as CPU time above the limit.
+        used_since = _used_ns(group, counted) - used
         seconds = (SystemClock().monotonic_ns() - began) / 1e9
         return {
             "share at most": quota / _PERIOD_US,
-            "share": (_used_ns(group, counted) - used) / 1e9 / seconds,
+            "share": used_since / 1e9 / seconds,
             "seconds": seconds,
             "times held back": float(_held_back(group) - held_back),
             "processes outside": float(sum(process.pid not in inside for process in member.processes)),

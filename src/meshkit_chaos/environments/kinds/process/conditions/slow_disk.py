@@ -71,8 +71,9 @@ class SlowDisks:
         if group is None or not began:
             return None
         waiting = await _throttled_threads(member)
-        seconds = (SystemClock().monotonic_ns() - began) / 1e9
+        # Read the counters before the clock: a stall between the two reads must not count as traffic above the limit.
         read, written, reads, writes = (now - then for now, then in zip(_done(_device(member)), before, strict=True))
+        seconds = (SystemClock().monotonic_ns() - began) / 1e9
         inside = processes_in(group)
         return {
             "bytes at most": float(size),
