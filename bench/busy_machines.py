@@ -18,9 +18,9 @@ from pathlib import Path
 
 import httpx2
 
-from meshkit_chaos.cli.run_targets import sampler_for
 from meshkit_chaos.environments.kinds.simulated.environment import SimulatedEnvironment
 from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_virtually
+from meshkit_chaos.execution.targets import sampler_for
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.machine_series import MACHINE
 from meshkit_chaos.journal.reading import read_record
@@ -28,14 +28,16 @@ from meshkit_chaos.journal.record import Record
 from meshkit_chaos.journal.samples import Samples
 from meshkit_chaos.judge.excusing import HAD_ENOUGH
 from meshkit_chaos.judge.judge import judge
-from meshkit_chaos.measure.staged_machine import IDLE, Load, StagedMachine
 from meshkit_chaos.plan import Plan, capabilities_of, make_plan
 from meshkit_chaos.run.runner import Order, run_once
 from meshkit_chaos.scenario.load import load_environment, load_scenarios
 
 DOCS = Path(__file__).resolve().parents[1] / "docs"
-sys.path.append(str(DOCS))
+sys.path += [str(DOCS), str(DOCS.parent / "tests")]
+
 from parts import part, with_part  # noqa: E402  # a script beside the pages, wherever this one is loaded from
+
+from staged_machine import IDLE, Load, StagedMachine  # noqa: E402  # after the path is set
 
 PAGE, MAKER = DOCS / "accuracy.md", "bench/busy_machines.py"
 RUNS = 200

@@ -33,13 +33,13 @@ sys.path[:0] = [str(TESTS / room) for room in ("history",)]
 
 from postgres_server import server  # noqa: E402  # the tests' folders come first
 
-from meshkit_chaos.cli.dashboard_serving import GARBAGE  # noqa: E402  # the tests' folders come first
 from meshkit_chaos.clock import ManualClock, SystemClock  # noqa: E402  # as above
 from meshkit_chaos.dashboard.cache.background_gate import BackgroundGate  # noqa: E402  # as above
 from meshkit_chaos.dashboard.cache.query_cache import CachedReader  # noqa: E402  # as above
 from meshkit_chaos.dashboard.export import export  # noqa: E402  # as above
 from meshkit_chaos.dashboard.monitoring.feeds import Feeds  # noqa: E402  # as above
 from meshkit_chaos.dashboard.server.api import ENDPOINTS, Api, answer  # noqa: E402  # as above
+from meshkit_chaos.dashboard.server.serving import GARBAGE  # noqa: E402  # the tests' folders come first
 from meshkit_chaos.dashboard.server.thread_safety import build_types  # noqa: E402  # as above
 from meshkit_chaos.dashboard.shared import paths  # noqa: E402  # as above
 from meshkit_chaos.dashboard.site import Site  # noqa: E402  # as above

@@ -14,8 +14,8 @@ from pathlib import Path
 
 from meshkit_chaos.campaign.campaign import RunOf
 from meshkit_chaos.cli.demo import as_simulated
-from meshkit_chaos.cli.run_targets import SimulatedPlace, Talk
 from meshkit_chaos.clock import SystemClock
+from meshkit_chaos.execution.targets import SimulatedPlace, Talk
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.reading import read_record
 from meshkit_chaos.journal.store import Journal

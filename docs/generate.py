@@ -99,7 +99,8 @@ def _command(path: str, command: click.Command) -> Iterator[str]:
     yield f"## {path}\n"
     yield f"{_paragraphs(command.help or '')}\n"
     yield f"```text\n{path} {' '.join(command.collect_usage_pieces(context))}\n```\n"
-    rows = [_option(parameter, context) for parameter in command.get_params(context) if isinstance(parameter, click.Option)]
+    options = (parameter for parameter in command.get_params(context) if isinstance(parameter, click.Option))
+    rows = [_option(option, context) for option in options if not option.hidden]
     yield _table("| option | meaning | default |", rows)
     example = (command.epilog or "").removeprefix("Example: ")
     if command.epilog and example != command.epilog:

@@ -6,7 +6,8 @@
     ├─ UsageError           operator: the command line is wrong                              exit 4
     ├─ DocumentError        author:   a file must be edited (all problems, file:line:column)  exit 4
     ├─ CannotRun            operator: the scenario is fine but cannot run here               exit 2
-    │  └─ EnvironmentBusy   operator: another run holds the environment                      exit 2
+    │  ├─ EnvironmentBusy   operator: another run holds the environment                      exit 2
+    │  └─ PluginError       operator: an installed plug-in cannot be loaded                  exit 2
     ├─ EnvironmentProblem   target:   a member or its driver misbehaved; the run rolls back  exit 2
     ├─ EnvironmentDirty     operator: something is still broken; `recover` must run first    exit 3
     ├─ JournalDamaged       operator: a record cannot be read as it stands                   exit 2
@@ -63,6 +64,9 @@ class ChaosError(Exception):
         self.message = message
         self.hint = hint
 
+    def __str__(self) -> str:
+        return self.message
+
     @property
     def with_hint(self) -> str:
         """Both in one line, for a record that has no place for a hint."""
@@ -84,6 +88,9 @@ class DocumentError(ChaosError):
         super().__init__("\n".join(str(problem) for problem in problems))
         self.problems = problems
 
+    def __reduce__(self) -> tuple[object, ...]:
+        return type(self), (self.problems,), self.__dict__
+
 
 class CannotRun(ChaosError):
     exit_code = 2
@@ -91,6 +98,10 @@ class CannotRun(ChaosError):
 
 
 class EnvironmentBusy(CannotRun):
+    pass
+
+
+class PluginError(CannotRun):
     pass
 
 

@@ -7,12 +7,12 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from meshkit_chaos.cli.reading import load_both
-from meshkit_chaos.cli.standing_place import attach
 from meshkit_chaos.clock import SystemClock, boot_id, ulid
 from meshkit_chaos.environments.registry import environment_folder
 from meshkit_chaos.environments.state import OpenRun, note_open_run
+from meshkit_chaos.execution.persistent_target import attach
 from meshkit_chaos.faults import CATALOGUE, Aim, Kill, LeverCall, MemberState, Start
+from meshkit_chaos.input_files import load_both
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.store import Journal
 from meshkit_chaos.plan import capabilities_of, make_plan

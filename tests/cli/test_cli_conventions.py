@@ -1,53 +1,89 @@
-"""What all commands share: grouped help, consistent option names, and errors as JSON."""
+"""--verbose and --quiet, shell completion, and the commands that list faults and scenarios."""
 
 import json
-import re
+import logging
+import os
+import subprocess
+import sys
+from pathlib import Path
 
 import pytest
 from command_lines import command
 
-from meshkit_chaos.cli.app import cli
+from meshkit_chaos.faults import CATALOGUE
+from meshkit_chaos.logs import add_redactor, clear_redactors, logger
 
 
-def test_the_help_lists_each_command_once_under_a_task():
-    """No command is left in a default group."""
-    shown = command("--help").out
-    assert "\nCommands:\n" not in shown
-    listed = re.findall(r"^  ([a-z]+)  +[A-Z]", shown, re.MULTILINE)
-    assert sorted(listed) == sorted(cli.list_commands(None))
-
-
-@pytest.mark.parametrize(
-    ("path", "alias"),
-    [
-        ("shrink", "--for"),
-        ("gate backtest", "--since"),
-        ("bisect", "--slower-than"),
-        ("dashboard serve", "--results-dir"),
-        ("gate override", "--approval-record"),
-        ("pipelines approver", "--protected-environment"),
-        ("compare", "--files-from"),
-        ("history pull", "--reports"),
-        ("run", "--offset"),
-        ("bisect", "--offset"),
-        ("compare", "--offset"),
-    ],
-)
-def test_a_clearer_option_name_is_an_alias_of_the_released_one(path, alias):
-    """Both names set the same parameter."""
-    found = cli
-    for name in path.split():
-        found = found.get_command(None, name)
-    [option] = [one for one in found.params if alias in one.opts]
-    assert len(option.opts) > 1
-
-
-def test_the_category_of_an_error_is_in_json_and_not_in_the_text(tmp_path, monkeypatch):
-    """Standard output stays empty, so a script never mistakes the error for a result."""
+@pytest.fixture(autouse=True)
+def starter(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    ended = command("judge", "no-such-results", "--format", "json")
-    *text, last = ended.err.splitlines()
-    error = json.loads(last)["error"]
-    assert set(error) == {"type", "category", "message", "hint"}
-    assert text[0] == f"error: {error['message']}"
-    assert (ended.out, ended.code) == ("", 2)
+    assert command("init", "--simulated").code == 0
+
+
+@pytest.mark.parametrize("words", [("-q", "run"), ("run", "--quiet"), ("list", "-q", "scenarios"), ("lint", "-q")])
+def test_quiet_prints_only_data(words):
+    """The option is accepted before and after the command."""
+    ended = command(*words, "--format", "json")
+    assert (ended.code, ended.err) == (0, "")
+    json.loads(ended.out)
+
+
+def test_quiet_still_prints_errors():
+    """The next command is not quiet."""
+    assert command("run", "-q", "--file", "absent.yaml").err.startswith("error: ")
+    assert command("lint").err
+
+
+def test_verbose_adds_debug_messages_only_on_stderr():
+    """Both options together are a mistake."""
+    normal, verbose = (command("run", "--format", "json", *more) for more in ((), ("-v",)))
+    assert "debug: " not in normal.err
+    assert "debug: journal entry 0" in verbose.err
+    assert json.loads(verbose.out)["verdict"] == "pass"
+    assert command("-v", "run", "-q").code == 4
+
+
+def test_secrets_are_removed_from_arguments_and_tracebacks(caplog):
+    """Every handler gets the redacted text, also one that another program installed."""
+    add_redactor(lambda text: text.replace("hunter2", "***"))
+    add_redactor(lambda text: text.replace("swordfish", "***"))
+    try:
+        with caplog.at_level(logging.DEBUG, logger.name):
+            logger.debug("token %s", "hunter2", exc_info=ValueError("swordfish"))
+    finally:
+        clear_redactors()
+    assert caplog.text.count("***") == 2
+
+
+def test_verbose_does_not_print_the_password_of_a_git_url():
+    """Git commands are logged."""
+    assert command("run", "--out", "out").code == command("history", "import", "out").code == 0
+    ended = command("history", "push", "-v", "git+http://user:hunter2@127.0.0.1:1/history.git")
+    assert "debug: git" in ended.err
+    assert "hunter2" not in ended.err
+
+
+@pytest.mark.parametrize(("line", "offered"), [("ru", {"rule", "run"}), ("gate ch", {"check"}), ("run --sha", {"--shard"})])
+def test_bash_completes_commands_and_options(line, offered):
+    """The script that the manual tells users to load works in a real bash."""
+    script = (
+        'eval "$(_MESHKIT_CHAOS_COMPLETE=bash_source meshkit-chaos)"; '
+        f"COMP_WORDS=(meshkit-chaos {line}); COMP_CWORD={len(line.split())}; "
+        '_meshkit_chaos_completion meshkit-chaos; echo "${COMPREPLY[@]}"'
+    )
+    path = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
+    assert set(subprocess.check_output(["bash", "-c", script], env=os.environ | {"PATH": path}, text=True).split()) == offered
+
+
+def test_every_fault_is_listed():
+    """As text and as JSON."""
+    assert [line.split()[0] for line in command("list", "faults").out.splitlines()] == list(CATALOGUE)
+    assert [fault["kind"] for fault in json.loads(command("list", "faults", "--format", "json").out)] == list(CATALOGUE)
+
+
+def test_scenarios_are_listed_as_run_selects_them(golden):
+    """Nothing is run."""
+    assert command("list", "scenarios").out == golden
+    (listed,) = json.loads(command("list", "scenarios", "leader-*", "--format", "json").out)
+    assert (listed["id"], listed["faults"]) == ("leader-killed", ["kill"])
+    assert not Path("chaos-results").exists()

@@ -10,12 +10,12 @@ from command_lines import command, write_documents
 from file_mesh import ENVIRONMENT, SCENARIOS
 from listening_lab import LISTENERS, one_killed
 
-from meshkit_chaos.cli.run import fresh_folder
 from meshkit_chaos.clock import boot_id
 from meshkit_chaos.environments.kinds.process.conditions import lacking
 from meshkit_chaos.environments.registry import environment_folder
 from meshkit_chaos.environments.state import OPEN_RUN, EnvironmentState, save_state, take_lease
 from meshkit_chaos.errors import CannotRun
+from meshkit_chaos.execution.invocation import fresh_folder
 from meshkit_chaos.network.needs import refuse_where_impossible
 from meshkit_chaos.scenario.environment import Network
 from meshkit_chaos.scenario.load import load_environment

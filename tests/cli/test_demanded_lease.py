@@ -8,7 +8,7 @@ import pytest
 from command_lines import Ended, command
 from file_mesh import FileMesh
 
-from meshkit_chaos.cli.leasing import holding
+from meshkit_chaos.execution.leases import holding
 from meshkit_chaos.slo import Duration
 
 ALL = ["a", "b", "c"]

@@ -10,14 +10,14 @@ from pathlib import Path
 import pytest
 
 from meshkit_chaos.cli.app import run
-from meshkit_chaos.cli.dashboard_sources import sources
-from meshkit_chaos.cli.demo_nights import ACCEPTED, NIGHTS, RELEASE_NIGHTS, commit
-from meshkit_chaos.cli.demo_telling import Receivers
-from meshkit_chaos.cli.histories import open_history
 from meshkit_chaos.clock import ManualClock
+from meshkit_chaos.dashboard.open_sources import sources
 from meshkit_chaos.deliver.outbox import Outbox
+from meshkit_chaos.demo_history.notifications import Receivers
+from meshkit_chaos.demo_history.story import ACCEPTED, NIGHTS, RELEASE_NIGHTS, commit
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.gate.log import GateLog, verify
+from meshkit_chaos.history.opening import open_history
 
 NEWEST = NIGHTS - ACCEPTED
 

@@ -18,6 +18,7 @@ from meshkit_chaos.cli import app
 from meshkit_chaos.environments.kinds.simulated.environment import SimulatedEnvironment
 from meshkit_chaos.environments.registry import environment_folder
 from meshkit_chaos.environments.state import Quarantine, quarantine, take_lease
+from meshkit_chaos.logs import add_redactor
 
 FAST = "[{converge: one-leader, within: 500ms}]"
 UNSEEN = "[{converge: typo, within: 5s}]"
@@ -291,7 +292,7 @@ def test_an_error_of_ours_is_5(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, 
     def broken(*_: object, **__: object) -> None:
         raise ZeroDivisionError("by design")
 
-    monkeypatch.setattr("meshkit_chaos.cli.run.run_campaign", broken)
+    monkeypatch.setattr("meshkit_chaos.execution.invocation.run_campaign", broken)
     ended = command("run", "--file", passing(tmp_path), "--out", tmp_path / "results")
     assert ended.code == 5
     assert ended.err == golden
@@ -304,15 +305,12 @@ def test_a_traceback_tells_no_secret(tmp_path: Path, monkeypatch: pytest.MonkeyP
     """Trap 19: an error of ours may quote a value; it is hidden in the traceback as in the message."""
 
     def broken(*_: object, **__: object) -> None:
-        app.conceal(lambda text: text.replace("hunter2-hunter2", "[secret TOKEN]"))
+        add_redactor(lambda text: text.replace("hunter2-hunter2", "[secret TOKEN]"))
         raise ZeroDivisionError("Bearer hunter2-hunter2")
 
     monkeypatch.setenv("MESHKIT_CHAOS_TRACEBACK", "1")
-    monkeypatch.setattr("meshkit_chaos.cli.run.run_campaign", broken)
-    try:
-        ended = command("run", "--file", passing(tmp_path), "--out", tmp_path / "results")
-    finally:
-        app.conceal(str)
+    monkeypatch.setattr("meshkit_chaos.execution.invocation.run_campaign", broken)
+    ended = command("run", "--file", passing(tmp_path), "--out", tmp_path / "results")
     assert "Traceback" in ended.err
     assert "[secret TOKEN]" in ended.err
     assert "hunter2" not in ended.err
@@ -324,7 +322,7 @@ def test_ctrl_c_outside_of_a_run_is_2(tmp_path: Path, monkeypatch: pytest.Monkey
     def interrupted(*_: object, **__: object) -> None:
         raise KeyboardInterrupt
 
-    monkeypatch.setattr("meshkit_chaos.cli.run.run_campaign", interrupted)
+    monkeypatch.setattr("meshkit_chaos.execution.invocation.run_campaign", interrupted)
     assert command("run", "--file", passing(tmp_path), "--out", tmp_path / "results").code == 2
 
 
@@ -390,18 +388,18 @@ class StuckMesh(SimulatedEnvironment):
 
 AFTER_THE_RUNS = [
     ("report.html.html_report", break_down),
-    ("cli.outcome.junit_xml", break_down),
-    ("cli.outcome.verdict_json", break_down),
-    ("cli.outcome.summary", break_down),
-    ("cli.outcome.run_report", break_down),
-    ("cli.outcome.verdict_table", break_down),
-    ("cli.run.read_results", break_down),
-    ("cli.run.read_results", interrupt),
+    ("execution.reports.junit_xml", break_down),
+    ("execution.reports.verdict_json", break_down),
+    ("execution.reports.summary", break_down),
+    ("execution.reports.run_report", break_down),
+    ("execution.reports.verdict_table", break_down),
+    ("execution.reports.read_results", break_down),
+    ("execution.reports.read_results", interrupt),
     ("cli.run.show", break_down),
     ("campaign.campaign.judge", break_down),
     ("campaign.campaign.judge", interrupt),
     ("campaign.campaign.invocation_verdict", break_down),
-    ("cli.run.RunTeller.judged", break_down),
+    ("execution.progress.RunTeller.judged", break_down),
 ]
 
 
@@ -439,6 +437,7 @@ def test_records_of_a_dirty_environment_are_3_whatever_breaks(
     broken, clean = dirty(tmp_path / "broken"), out_of(tmp_path / "clean")
     run_of_it = broken / "runs" / "leader-killed" / "001"
     monkeypatch.setattr("meshkit_chaos.cli.records.read_results", break_down)
+    monkeypatch.setattr("meshkit_chaos.execution.reports.read_results", break_down)
     monkeypatch.setattr("meshkit_chaos.cli.records.judge", break_down)
     assert command(again, broken).code == 3
     assert command(again, clean).code == 5

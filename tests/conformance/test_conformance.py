@@ -14,8 +14,6 @@ from attached_mesh import Mesh
 from virtual_runs import ENVIRONMENT, described
 
 from meshkit_chaos import conformance as kit
-from meshkit_chaos.cli.reading import load_environment_alone
-from meshkit_chaos.cli.standing_place import attach
 from meshkit_chaos.clock import SystemClock, ulid
 from meshkit_chaos.environments.kinds.attached.environment import AttachedEnvironment
 from meshkit_chaos.environments.kinds.process.conditions import lacking
@@ -24,7 +22,9 @@ from meshkit_chaos.environments.kinds.simulated.environment import SimulatedEnvi
 from meshkit_chaos.environments.protocol import Environment
 from meshkit_chaos.environments.registry import environment_folder
 from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_virtually
+from meshkit_chaos.execution.persistent_target import attach
 from meshkit_chaos.faults import CATALOGUE, CONDITION_NAMES, LeverCall, ParameterValue
+from meshkit_chaos.input_files import load_environment_alone
 from meshkit_chaos.slo import Duration
 
 PARAMETERS: dict[str, dict[str, ParameterValue]] = {

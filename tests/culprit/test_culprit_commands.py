@@ -15,8 +15,8 @@ from made_up_repository import MadeUpRepository, silence
 from msgspec import structs
 
 from meshkit_chaos.cli.app import cli, run
-from meshkit_chaos.cli.commit_runs import CommitOptions, commit_runner
 from meshkit_chaos.culprit.changed_modules import read_table
+from meshkit_chaos.culprit.commit_runs import CommitOptions, commit_runner
 from meshkit_chaos.culprit.repository import SourceRepository
 from meshkit_chaos.culprit.trial_log import TrialLog
 from meshkit_chaos.culprit.worktrees import worktrees_for
@@ -26,20 +26,23 @@ Said = pytest.CaptureFixture[str]
 OPTIONS = CommitOptions(file=Path("chaos-scenarios.yaml"), environment=None, source=None, given={}, out=Path("out"), allow=True)
 
 
-def test_each_commit_is_built_once_from_its_own_clean_source(repository: MadeUpRepository, capsys: Said) -> None:
+def test_each_commit_is_built_once_from_its_own_clean_source(
+    repository: MadeUpRepository, caplog: pytest.LogCaptureFixture
+) -> None:
     """With the documents of the bad commit. What the user has not committed is neither used nor touched."""
     broken = repository.commit("Half a thought", {"version.h": "#error not yet\n"})
     repository.harmless(1)
     repository.edit("Ask more", "chaos-scenarios.yaml", "900ms", "800ms")
     for name in ("mesh.c", "mesh.yaml", "chaos-scenarios.yaml"):
         Path(name).write_text("work in progress")
+    caplog.set_level("INFO", "meshkit_chaos")
     source = OPTIONS.repository()
     commits = source.between(source.commit("good"), source.commit("HEAD")).commits
     for _ in range(2):
         with commit_runner(OPTIONS, source, documents_of=commits[-1]) as runner:
             builds = {commit.id: runner.builds.of(commit) for commit in commits}
             assert str(runner.scenarios.scenarios[0].objectives[0].within) == "800ms"
-    said = capsys.readouterr().err
+    said = caplog.text
     assert said.count("building") == 4
     assert f"mesh.yaml from commit {commits[-1].short}" in said
     assert "exited with code 1" in builds[broken].problem

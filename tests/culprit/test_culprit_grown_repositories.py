@@ -10,9 +10,9 @@ from made_up_histories import line_of, measured, searched
 from made_up_repository import MadeUpRepository, silence
 
 from meshkit_chaos.cli.app import run
-from meshkit_chaos.cli.commit_runs import CommitOptions, commit_runner
-from meshkit_chaos.cli.histories import open_history
+from meshkit_chaos.culprit.commit_runs import CommitOptions, commit_runner
 from meshkit_chaos.culprit.explaining import remarks
+from meshkit_chaos.history.opening import open_history
 
 Said = pytest.CaptureFixture[str]
 OPTIONS = CommitOptions(file=Path("chaos-scenarios.yaml"), environment=None, source=None, given={}, out=Path("out"), allow=True)

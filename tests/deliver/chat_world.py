@@ -16,16 +16,17 @@ from webhook_receiver import Receiver
 
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.deliver.action import Action, Delivered, Delivery, Occasion, Outcome
-from meshkit_chaos.deliver.channels.alertmanager.settings import Alertmanager
-from meshkit_chaos.deliver.channels.channel import Channel, ServerReach
-from meshkit_chaos.deliver.channels.mail.settings import Email
-from meshkit_chaos.deliver.channels.owners import Owner
+from meshkit_chaos.deliver.channels.alertmanager.sender import Alertmanager
+from meshkit_chaos.deliver.channels.channel import Channel
+from meshkit_chaos.deliver.channels.mail.sender import Email
+from meshkit_chaos.deliver.channels.reach import ServerReach
 from meshkit_chaos.deliver.channels.sender_context import SenderContext
-from meshkit_chaos.deliver.channels.slack.settings import SlackBot
-from meshkit_chaos.deliver.channels.slack_webhook.settings import SlackWebhook
-from meshkit_chaos.deliver.channels.teams.settings import Teams
-from meshkit_chaos.deliver.channels.webhook.settings import Webhook
+from meshkit_chaos.deliver.channels.slack.sender import SlackBot
+from meshkit_chaos.deliver.channels.slack_webhook.sender import SlackWebhook
+from meshkit_chaos.deliver.channels.teams.sender import Teams
+from meshkit_chaos.deliver.channels.webhook.sender import Webhook
 from meshkit_chaos.deliver.message import Fact, Link, Message, Point, Section, Trend
+from meshkit_chaos.deliver.owner import Owner
 from meshkit_chaos.deliver.sending import Sender
 from meshkit_chaos.measure.access import SourceSecrets
 from meshkit_chaos.measure.loopback import Answer, Handler, Request

@@ -20,7 +20,7 @@ from test_chat_laws import EVIL
 
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.deliver.action import Action, Delivered
-from meshkit_chaos.deliver.channels.alertmanager.settings import Alertmanager
+from meshkit_chaos.deliver.channels.alertmanager.sender import Alertmanager
 from meshkit_chaos.deliver.sending import Sender
 from meshkit_chaos.measure.loopback import Answer, Request
 

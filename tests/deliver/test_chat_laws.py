@@ -17,7 +17,7 @@ from hypothesis import strategies as st
 
 from meshkit_chaos.deliver.action import Action
 from meshkit_chaos.deliver.budget import fitted
-from meshkit_chaos.deliver.channels.alertmanager.settings import Alertmanager
+from meshkit_chaos.deliver.channels.alertmanager.sender import Alertmanager
 from meshkit_chaos.deliver.channels.mail.text import BUDGET as MAIL_BUDGET
 from meshkit_chaos.deliver.channels.mail.text import mail_text
 from meshkit_chaos.deliver.channels.slack.blocks import pinged as slack_pinged

@@ -9,7 +9,7 @@ from served import Fault, Faulty, certificates, closed_address, served
 
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.deliver.action import Again, Refused, Unsure
-from meshkit_chaos.deliver.channels.channel import ServerReach
+from meshkit_chaos.deliver.channels.reach import ServerReach
 from meshkit_chaos.deliver.exchange import Answered, HttpExchange, Reply, host_of, open_exchange
 from meshkit_chaos.measure.access import SourceSecrets
 from meshkit_chaos.measure.loopback import Answer, Request

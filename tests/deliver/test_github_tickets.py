@@ -28,7 +28,7 @@ from meshkit_chaos.deliver.action import (
     Refused,
     Unsure,
 )
-from meshkit_chaos.deliver.channels.github.settings import GitHubIssues
+from meshkit_chaos.deliver.channels.github.tracker import GitHubIssues
 from meshkit_chaos.deliver.channels.sender_context import SenderContext
 from meshkit_chaos.deliver.sending import Sender
 from meshkit_chaos.measure.access import SourceSecrets

@@ -16,7 +16,7 @@ from mail_server import PASSWORD, USER, Mailbox, mail_server, raw_server, script
 from served import certificates, closed_address
 
 from meshkit_chaos.deliver.action import Again, CannotLook, Delivered, Delivery, Outcome, Refused, Unsure
-from meshkit_chaos.deliver.channels.channel import ServerReach
+from meshkit_chaos.deliver.channels.reach import ServerReach
 from meshkit_chaos.deliver.message import Fact, Message
 from meshkit_chaos.deliver.sending import Sender
 from meshkit_chaos.errors import CannotRun

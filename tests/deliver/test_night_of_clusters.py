@@ -34,11 +34,11 @@ from virtual_runs import ENVIRONMENT, document, scenario_text
 
 from meshkit_chaos.campaign.log import read_log
 from meshkit_chaos.cli.app import run
-from meshkit_chaos.cli.histories import open_history
 from meshkit_chaos.history.checking import verify
 from meshkit_chaos.history.index import History
 from meshkit_chaos.history.leases import Leases
 from meshkit_chaos.history.model import Ask
+from meshkit_chaos.history.opening import open_history
 from meshkit_chaos.history.outage import WAIT_VARIABLE
 from meshkit_chaos.history.tables import metadata
 

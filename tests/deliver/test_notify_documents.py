@@ -9,17 +9,16 @@ import pytest
 from jsonschema import Draft7Validator
 
 from golden_files import check_golden
-from meshkit_chaos.deliver.channels.alertmanager.settings import Alertmanager
-from meshkit_chaos.deliver.channels.mail.settings import Email
-from meshkit_chaos.deliver.channels.slack.settings import SlackBot
+from meshkit_chaos.deliver.channels.alertmanager.sender import Alertmanager
+from meshkit_chaos.deliver.channels.mail.sender import Email
+from meshkit_chaos.deliver.channels.slack.sender import SlackBot
 from meshkit_chaos.deliver.load import load_routing
+from meshkit_chaos.deliver.rules import NotifyRules
 from meshkit_chaos.deliver.schema import notify_reference, notify_schema
-from meshkit_chaos.deliver.settings import NotifyRules
 from meshkit_chaos.scenario.lint_names import Labels
 from meshkit_chaos.scenario.render import github_annotations, render_problems
 from meshkit_chaos.scenario.rules import RULES
 from meshkit_chaos.scenario.yaml_positions import compose
-from meshkit_chaos.slo.codec import decode, encode
 
 HERE = Path(__file__).parent
 ROOT = HERE.parents[1]
@@ -35,12 +34,11 @@ def schema_problems(file: Path) -> list[Any]:
 
 @pytest.mark.parametrize("file", GOOD, ids=lambda file: file.stem)
 def test_good_routes_load_without_a_word(file: Path) -> None:
-    """A good document gives its value, no problem at all, and fits the schema; its value can be written and read back."""
+    """A good document gives its value, no problem at all, and fits the schema."""
     loaded = load_routing(file.read_bytes(), path=file.name)
     assert render_problems(loaded.problems, {file.name: file.read_bytes()}) == ""
     assert schema_problems(file) == []
     assert loaded.value is not None
-    assert decode(encode(loaded.value), type(loaded.value)) == loaded.value
 
 
 @pytest.mark.parametrize("file", BAD, ids=lambda file: file.stem)

@@ -12,7 +12,7 @@ from served import Faulty, certificates, closed_address, served
 
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.deliver.action import Again, Refused, Unsure
-from meshkit_chaos.deliver.channels.channel import ServerReach
+from meshkit_chaos.deliver.channels.reach import ServerReach
 from meshkit_chaos.deliver.exchange import Answered, Reply, open_exchange
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.measure.access import SourceSecrets, open_door

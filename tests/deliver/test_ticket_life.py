@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from msgspec import structs
 
 from meshkit_chaos.deliver.action import Ticket, Wish
-from meshkit_chaos.deliver.settings import NotifyRules
+from meshkit_chaos.deliver.rules import NotifyRules
 from meshkit_chaos.deliver.ticket_life import Doing, Shown, TicketStep, newest_closed, next_step
 from meshkit_chaos.slo import Duration
 from thoroughness import examples

@@ -14,14 +14,14 @@ from served import Fault, Faulty, served
 
 from meshkit_chaos.clock import Clock, ManualClock
 from meshkit_chaos.deliver.action import Action, Delivered, Delivery, Occasion, Outcome, Ticket, Wish
-from meshkit_chaos.deliver.channels.channel import ServerReach
-from meshkit_chaos.deliver.channels.github.settings import GitHubIssues
-from meshkit_chaos.deliver.channels.jira.settings import Jira
-from meshkit_chaos.deliver.channels.owners import Owner
+from meshkit_chaos.deliver.channels.github.tracker import GitHubIssues
+from meshkit_chaos.deliver.channels.jira.tracker import Jira
+from meshkit_chaos.deliver.channels.reach import ServerReach
 from meshkit_chaos.deliver.channels.sender_context import SenderContext
 from meshkit_chaos.deliver.message import Fact, Link, Message, Point, Section, Trend
+from meshkit_chaos.deliver.owner import Owner
+from meshkit_chaos.deliver.rules import NotifyRules
 from meshkit_chaos.deliver.sending import Sender
-from meshkit_chaos.deliver.settings import NotifyRules
 from meshkit_chaos.measure.access import SourceSecrets
 from meshkit_chaos.scenario.metric_sources import SecretRef
 from meshkit_chaos.slo import Duration

@@ -13,11 +13,11 @@ import pytest
 from documentation import DOCS, Page
 from test_docs_run import play
 
-from meshkit_chaos.cli.demo_nights import ACCEPTED, CREEP, DOUBLED, MISSING, NIGHTS, OFTEN, REFUSED, STEP, commit, nights
-from meshkit_chaos.cli.histories import open_history
 from meshkit_chaos.dashboard.shared import paths
 from meshkit_chaos.deliver.outbox import Outbox
+from meshkit_chaos.demo_history.story import ACCEPTED, CREEP, DOUBLED, MISSING, NIGHTS, OFTEN, REFUSED, STEP, commit, nights
 from meshkit_chaos.history.model import PastInvocation
+from meshkit_chaos.history.opening import open_history
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1200)]
 WALK = Page(DOCS / "dashboard.md")

@@ -22,8 +22,8 @@ from meshkit_chaos.faults import CATALOGUE
 from meshkit_chaos.gate.load import load_policy
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.judge.exit_code import DIRTY, FAIL, PASS, UNDECIDED
-from meshkit_chaos.pipelines.definition import read_definition
 from meshkit_chaos.pipelines.matrix import load_matrix
+from meshkit_chaos.pipelines.parsing import read_definition
 from meshkit_chaos.promql.subset import AGGREGATIONS, FUNCTIONS
 from meshkit_chaos.scenario.environment import EnvironmentDescription
 from meshkit_chaos.scenario.load import Loaded, load_environment, load_scenarios
@@ -52,7 +52,7 @@ def test_every_command_and_option_is_documented() -> None:
         section = page.partition(f"## {path}\n")[2].partition("\n## ")[0]
         assert section, path
         for parameter in command.params:
-            if isinstance(parameter, click.Option):
+            if isinstance(parameter, click.Option) and not parameter.hidden:
                 assert all(f"`{name}" in section for name in (*parameter.opts, *parameter.secondary_opts)), (
                     f"{path} {parameter.opts}"
                 )

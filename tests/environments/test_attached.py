@@ -17,14 +17,14 @@ import pytest
 from attached_mesh import Mesh, wait_for
 
 from meshkit_chaos.cli import app
-from meshkit_chaos.cli.reading import load_environment_alone
-from meshkit_chaos.cli.standing_place import attach
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.environments.kinds.attached.environment import AttachedEnvironment
 from meshkit_chaos.environments.opening import open_environment
 from meshkit_chaos.environments.registry import environment_folder
 from meshkit_chaos.errors import CannotRun, EnvironmentProblem
+from meshkit_chaos.execution.persistent_target import attach
 from meshkit_chaos.faults import Kill, MemberState, Pause, Resume, Start
+from meshkit_chaos.input_files import load_environment_alone
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.reading import read_record
 from meshkit_chaos.journal.record import Record

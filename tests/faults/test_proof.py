@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from meshkit_chaos.faults import CATALOGUE, Aim, MemberState, PacketCounts, ParameterValue, Reading
-from meshkit_chaos.faults.conditions import UNOBSERVABLE
+from meshkit_chaos.faults.figures import Figure
 from meshkit_chaos.faults.proof import InjectionProof
 
 SECOND = 10**9
@@ -64,7 +64,7 @@ def test_only_a_death_that_no_other_fault_caused_proves_a_limit(killed: bool, pr
         (None, [proof("pause", "b")], (), False),
         (None, [proof("descriptors", "b")], (), False),
         (None, [], ("m",), False),
-        (Reading(lever="named-lever", figures={UNOBSERVABLE: 1}), [], (), False),
+        (Reading(lever="named-lever", figures={Figure.UNOBSERVABLE: 1}), [], (), False),
     ],
 )
 def test_an_effect_ends_only_where_it_could_have_been_seen(

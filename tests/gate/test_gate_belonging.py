@@ -11,8 +11,7 @@ from gate_worlds import NOW, history, policy, result
 from msgspec import structs
 from virtual_runs import SCENARIO, document, scenario_text
 
-from meshkit_chaos.cli.dashboard_sources import sources
-from meshkit_chaos.cli.histories import open_history
+from meshkit_chaos.dashboard.open_sources import sources
 from meshkit_chaos.dashboard.readiness.page import readiness_of
 from meshkit_chaos.gate.answer import answer
 from meshkit_chaos.gate.backtest import backtest
@@ -21,6 +20,7 @@ from meshkit_chaos.gate.overrides import Overrides
 from meshkit_chaos.gate.standing import Forms
 from meshkit_chaos.gate.subject import Subject
 from meshkit_chaos.history.model import PastScenario, Recorded
+from meshkit_chaos.history.opening import open_history
 from meshkit_chaos.judge.verdict import VerdictName
 
 EVERY = "version: 1\nmatch: commit\nrequirements:\n  - {id: all, scenarios: [%s]}\n"

@@ -13,10 +13,10 @@ from life_model import FAST, MESH, ROUTES, SLOW
 from real_repository import PEOPLE, REFS, decision, imported_run, pushed, start, write
 
 from meshkit_chaos.campaign.ci_run import ci_run_url
-from meshkit_chaos.cli.histories import open_history
 from meshkit_chaos.deliver.outbox import Outbox
 from meshkit_chaos.history.besides import besides
 from meshkit_chaos.history.model import Ask
+from meshkit_chaos.history.opening import open_history
 
 GITHUB = {"GITHUB_SERVER_URL": "https://forge.invalid", "GITHUB_REPOSITORY": "team/alpha", "GITHUB_RUN_ID": "7"}
 NIGHTLY = 'nightly: {cron: "* * * * *", grace: 1s, subject: {trigger: nightly}}\n'

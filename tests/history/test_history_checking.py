@@ -11,8 +11,8 @@ import sqlalchemy as sa
 from history_builder import START, crashed, everything, evidence_of, opened, variant, written
 
 from meshkit_chaos.campaign.results import Results
-from meshkit_chaos.cli.histories import derived_documents
 from meshkit_chaos.clock import ManualClock
+from meshkit_chaos.execution.reports import derived_documents
 from meshkit_chaos.history import tables as t
 from meshkit_chaos.history.checking import rebuild, verify
 from meshkit_chaos.history.file_store import FolderStore

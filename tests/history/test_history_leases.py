@@ -11,6 +11,7 @@ from hypothesis import settings
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule, run_state_machine_as_test
 
 from meshkit_chaos.errors import EnvironmentBusy
+from meshkit_chaos.execution.leases import take_lease
 from meshkit_chaos.history import tables as t
 from meshkit_chaos.history.database import database_ns
 from meshkit_chaos.history.leases import Leases
@@ -119,8 +120,6 @@ def test_leases_live_as_a_plain_model_says(tmp_path: Path) -> None:
 
 def test_waiting_for_a_lease(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, golden) -> None:
     """Who waits gets it once it is free; whose wait is over is told who holds it."""
-    from meshkit_chaos.cli import history_lease  # noqa: PLC0415  # click is only needed here
-
     with opened(tmp_path) as history:
         leases = Leases(history.database)
         leases.take("lab", holder="a", lasting=MINUTE)
@@ -131,9 +130,9 @@ def test_waiting_for_a_lease(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, go
             if len(slept) == 4:
                 leases.release("lab", token=1)
 
-        monkeypatch.setattr("meshkit_chaos.cli.history_lease.time.sleep", sleep)
+        monkeypatch.setattr("meshkit_chaos.execution.leases.time.sleep", sleep)
         with pytest.raises(EnvironmentBusy) as raised:
-            history_lease.take(leases, "lab", holder="b", lasting=MINUTE, wait=Duration.parse("1s"))
+            take_lease(leases, "lab", holder="b", lasting=MINUTE, wait=Duration.parse("1s"))
         assert str(raised.value) == golden
-        taken = history_lease.take(leases, "lab", holder="b", lasting=MINUTE, wait=Duration.parse("5s"))
+        taken = take_lease(leases, "lab", holder="b", lasting=MINUTE, wait=Duration.parse("5s"))
         assert taken.token == 2

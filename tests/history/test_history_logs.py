@@ -265,7 +265,7 @@ def test_logs_that_went_with_their_evidence_are_not_counted_again(tmp_path: Path
         assert forget_files(history, old) == 0
 
 
-def test_altered_logs_keep_nobody_from_the_evidence(tmp_path: Path) -> None:
+def test_altered_logs_keep_nobody_from_the_evidence(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     """An export of a history leaves them out and says so; every invocation is there."""
     place = tmp_path / "history"
     with opened(place) as history:
@@ -274,7 +274,7 @@ def test_altered_logs_keep_nobody_from_the_evidence(tmp_path: Path) -> None:
     (place / "artifacts" / logs_name(bundle)).write_bytes(b"altered")
     told = CliRunner().invoke(export_command, [str(tmp_path / "results"), "--history", str(place)], standalone_mode=False)
     assert told.exception is None, told.output
-    assert "its logs were skipped" in told.stderr
+    assert "its logs were skipped" in caplog.text
     (results,) = (tmp_path / "results").iterdir()
     assert (results / JOURNAL).is_file()
     assert not (results / RUN / "logs").exists()

@@ -14,9 +14,9 @@ from virtual_runs import Staged, at, invoke
 
 from meshkit_chaos.campaign.log import InvocationStarted, read_log
 from meshkit_chaos.campaign.results import read_results
-from meshkit_chaos.cli.leasing import HeldLease, holding
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.errors import EnvironmentBusy, HistoryProblem
+from meshkit_chaos.execution.leases import HeldLease, holding
 from meshkit_chaos.history import tables as t
 from meshkit_chaos.history.leases import Lease, Leases
 from meshkit_chaos.journal import events as ev
@@ -68,7 +68,7 @@ class Held:
         self.execute = self.held.guarded(Staged(interfere=at(ev.FaultInjected, taken_away)).execute)
 
 
-def test_a_lost_lease_aborts_the_run(tmp_path: Path, capsys: pytest.CaptureFixture[str], golden) -> None:
+def test_a_lost_lease_aborts_the_run(tmp_path: Path, caplog: pytest.LogCaptureFixture, golden) -> None:
     """Whoever lost the environment to somebody else stops: rollback, aborted, no pass, and no further run begins."""
     with opened(tmp_path / "h") as history:
         leases = Leases(history.database)
@@ -83,7 +83,7 @@ def test_a_lost_lease_aborts_the_run(tmp_path: Path, capsys: pytest.CaptureFixtu
         assert ended.code == 2
         (run,) = read_results(tmp_path / "out").verdict.runs
         assert (run.outcome, run.environment) == ("aborted", "clean")
-        assert capsys.readouterr().err == golden
+        assert "".join(f"{message}\n" for message in caplog.messages) == golden
         with pytest.raises(EnvironmentBusy, match="was lost"):
             staged.execute(None, None)  # type: ignore[arg-type]  # it is refused before either is looked at
 

@@ -9,10 +9,10 @@ from pathlib import Path
 import pytest
 from history_builder import RENAMED, evidence_of, opened, variant, written
 
-from meshkit_chaos.cli.histories import read_history
 from meshkit_chaos.errors import HistoryProblem
 from meshkit_chaos.history.layout import OPTIONAL
 from meshkit_chaos.history.model import Ask
+from meshkit_chaos.history.opening import read_history
 from meshkit_chaos.history.plain_reading import PlainHistory
 
 

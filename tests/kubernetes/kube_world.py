@@ -18,7 +18,6 @@ from typing import Any
 import yaml
 
 from meshkit_chaos.campaign.results import read_results
-from meshkit_chaos.cli.reading import load_environment_alone, load_scenarios_for
 from meshkit_chaos.clock import SystemClock, ulid
 from meshkit_chaos.environments.kinds.driver import EnvironmentRequest
 from meshkit_chaos.environments.kinds.kubernetes.client.resources import Object
@@ -30,6 +29,7 @@ from meshkit_chaos.environments.kinds.kubernetes.lease import LASTING_S
 from meshkit_chaos.environments.kinds.simulated.environment import SimulatedEnvironment
 from meshkit_chaos.environments.permission import allowed, commands_of
 from meshkit_chaos.faults import LinkPolicy, Shape
+from meshkit_chaos.input_files import load_environment_alone, load_scenarios_for
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.plan import Plan, capabilities_of, make_plan
 from meshkit_chaos.scenario.environment import EnvironmentDescription

@@ -28,7 +28,6 @@ from kube_world import (
 )
 
 from meshkit_chaos.cli.app import run
-from meshkit_chaos.cli.reading import load_environment_alone
 from meshkit_chaos.environments.kinds.kubernetes.client.resources import (
     Object,
 )
@@ -41,6 +40,7 @@ from meshkit_chaos.faults import (
     CATALOGUE,
     Aim,
 )
+from meshkit_chaos.input_files import load_environment_alone
 
 
 @pytest.mark.parametrize(

@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 from kube_world import document
 
-from meshkit_chaos.cli.reading import load_environment_alone
 from meshkit_chaos.environments.kinds.kubernetes.locating import mesh_of
 from meshkit_chaos.environments.kinds.kubernetes.manifests import read_manifests
+from meshkit_chaos.input_files import load_environment_alone
 
 SETTINGS = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "backup"}, "data": {"at": "12:30"}}
 

@@ -35,7 +35,6 @@ from kube_world import (
 )
 from msgspec import structs
 
-from meshkit_chaos.cli.reading import load_environment_alone
 from meshkit_chaos.environments.kinds.kubernetes.client.api import DRY_RUN, ApiRefusal
 from meshkit_chaos.environments.kinds.kubernetes.client.resources import (
     LEASES,
@@ -62,6 +61,7 @@ from meshkit_chaos.faults import (
     Start,
     Stop,
 )
+from meshkit_chaos.input_files import load_environment_alone
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.slo import Ratio
 

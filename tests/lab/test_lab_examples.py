@@ -14,8 +14,8 @@ import pytest
 from lab_runs import Corner
 from test_lab_network import possible  # noqa: F401  # a fixture
 
-from meshkit_chaos.cli.reading import load_environment_alone
 from meshkit_chaos.environments.kinds.process.conditions import lacking_for
+from meshkit_chaos.input_files import load_environment_alone
 from meshkit_chaos.plan import capabilities_of, make_plan
 from meshkit_chaos.scenario.load import load_scenarios
 

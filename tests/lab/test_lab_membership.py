@@ -13,11 +13,11 @@ import pytest
 from lab_runs import Corner, assert_undone, let_pass
 
 from meshkit_chaos import conformance as kit
-from meshkit_chaos.cli.reading import load_environment_alone
 from meshkit_chaos.clock import SystemClock, ulid
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
 from meshkit_chaos.environments.protocol import Environment
 from meshkit_chaos.faults import CATALOGUE, LeverCall
+from meshkit_chaos.input_files import load_environment_alone
 from meshkit_chaos.journal import events as ev
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]

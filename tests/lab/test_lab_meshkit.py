@@ -12,7 +12,7 @@ import pytest
 from lab_runs import Corner
 from test_lab_network import possible  # noqa: F401  # a fixture
 
-from meshkit_chaos.cli.packs import pack_named
+from meshkit_chaos.authoring.packs import pack_named
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 LOOPBACK, NETWORK = "chaos-scenarios.yaml", "chaos-scenarios-network.yaml"

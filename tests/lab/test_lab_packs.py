@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 from lab_runs import Corner
 
-from meshkit_chaos.cli.packs import pack_named, packs
+from meshkit_chaos.authoring.packs import pack_named, packs
 from meshkit_chaos.judge.exit_code import UNDECIDED
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]

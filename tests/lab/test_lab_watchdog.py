@@ -24,7 +24,7 @@ from meshkit_chaos.run.watchdog_main import SignsOfLife, _watch, earliest_deadli
 RUNNER_THAT_FORKS = """
 import os, sys
 from pathlib import Path
-from meshkit_chaos.cli.reading import load_both
+from meshkit_chaos.input_files import load_both
 from meshkit_chaos.clock import SystemClock, boot_id, ulid
 from meshkit_chaos.plan import capabilities_of
 from meshkit_chaos.environments.processes import MARKER_VARIABLE

@@ -11,12 +11,12 @@ from typing import Final
 import pytest
 from metric_servers import HOW_TO_INSTALL, is_installed, scraping, until_ready
 
-from meshkit_chaos.cli.run_targets import environment_class, sampler_for
-from meshkit_chaos.cli.sources import annotator_for
 from meshkit_chaos.clock import Clock, ulid
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
 from meshkit_chaos.environments.kinds.process.resolving import lab_folder
 from meshkit_chaos.environments.registry import environment_folder
+from meshkit_chaos.execution.metric_sources import annotator_for
+from meshkit_chaos.execution.targets import environment_class, sampler_for
 from meshkit_chaos.journal.reading import read_record
 from meshkit_chaos.journal.record import Record
 from meshkit_chaos.plan import Plan, capabilities_of, make_plan

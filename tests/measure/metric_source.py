@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 import httpx2
+from fake_prometheus import FakePrometheus
 from virtual_time import VirtualLoop, run_virtually
 
 from meshkit_chaos.journal import events as ev
@@ -18,7 +19,6 @@ from meshkit_chaos.journal.samples import Round
 from meshkit_chaos.measure.access import Door, SourceSecrets
 from meshkit_chaos.measure.exchange import Exchange
 from meshkit_chaos.measure.external import ExternalQuery, ExternalSource
-from meshkit_chaos.measure.fake_prometheus import FakePrometheus
 from meshkit_chaos.measure.loopback import Handler, Request
 from meshkit_chaos.measure.prometheus_api import PrometheusApi
 from meshkit_chaos.measure.selecting import selectors_of

@@ -8,6 +8,8 @@ from contextlib import asynccontextmanager
 from importlib.resources import files
 
 import pytest
+from fake_grafana import FakeGrafana
+from fake_prometheus import FakePrometheus
 from metric_source import SECOND, door
 from test_grafana_source import SOURCES, TOKEN, with_token
 
@@ -16,8 +18,6 @@ from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.measure.annotations import Annotator
 from meshkit_chaos.measure.exchange import Exchange
-from meshkit_chaos.measure.fake_grafana import FakeGrafana
-from meshkit_chaos.measure.fake_prometheus import FakePrometheus
 from meshkit_chaos.measure.loopback import Answer
 from meshkit_chaos.plan import Capabilities, make_plan
 from meshkit_chaos.scenario.load import load_environment, load_scenarios

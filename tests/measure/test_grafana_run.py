@@ -8,6 +8,7 @@ from pathlib import Path
 
 import httpx2
 import pytest
+from fake_grafana import Datasource, FakeGrafana, forward_to
 from metric_laboratory import laboratory, needed, run_in
 from metric_servers import free_port
 
@@ -16,7 +17,6 @@ from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.record import Record, fault_windows
 from meshkit_chaos.journal.store import JOURNAL
 from meshkit_chaos.judge.judge import judge
-from meshkit_chaos.measure.fake_grafana import Datasource, FakeGrafana, forward_to
 from meshkit_chaos.measure.loopback import serving
 
 pytestmark = [pytest.mark.slow, pytest.mark.lab, pytest.mark.timeout(180)]

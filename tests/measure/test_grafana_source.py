@@ -6,14 +6,14 @@ import asyncio
 import json
 
 import pytest
+from fake_grafana import Datasource, FakeGrafana
+from fake_prometheus import FakePrometheus
 from metric_source import MS, SECOND, OurClock, ScrapedMesh, Witness, door, external, watch
 from virtual_time import VirtualLoop
 
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.measure.exchange import Exchange
-from meshkit_chaos.measure.fake_grafana import Datasource, FakeGrafana
-from meshkit_chaos.measure.fake_prometheus import FakePrometheus
 from meshkit_chaos.measure.frames import UnusableAnswer, fetched
 from meshkit_chaos.measure.grafana_api import GrafanaProxy, GrafanaQuery, grafana_api
 from meshkit_chaos.measure.loopback import Answer, Handler, Request

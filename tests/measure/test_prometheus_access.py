@@ -11,6 +11,7 @@ from typing import TypeVar
 
 import pytest
 from certificates import made_certificates, server_side
+from fake_prometheus import FakePrometheus
 from metric_source import door, external
 from misbehaving_targets import closed_address
 
@@ -20,7 +21,6 @@ from meshkit_chaos.journal import events as ev
 from meshkit_chaos.measure.access import SourceSecrets, open_door
 from meshkit_chaos.measure.connecting import Connection
 from meshkit_chaos.measure.exchange import Exchange
-from meshkit_chaos.measure.fake_prometheus import FakePrometheus
 from meshkit_chaos.measure.loopback import Answer, Handler, Request, serving
 from meshkit_chaos.measure.prometheus_api import PrometheusApi
 from meshkit_chaos.measure.sampler import Sampler

@@ -10,6 +10,7 @@ from typing import Any
 
 import httpx2
 import pytest
+from fake_grafana import Datasource, FakeGrafana, forward_to
 from metric_servers import HOW_TO_INSTALL, Kind, is_installed, members, scraping, until_ready
 from metric_source import Witness
 
@@ -17,7 +18,6 @@ from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.rows import Timed
 from meshkit_chaos.measure.connecting import Connection
-from meshkit_chaos.measure.fake_grafana import Datasource, FakeGrafana, forward_to
 from meshkit_chaos.measure.loopback import serving
 from meshkit_chaos.promql import evaluate, parse, single
 from meshkit_chaos.scenario.metric_sources import Access, ExternalMetrics, GrafanaDetails, SecretRef

@@ -17,12 +17,12 @@ from typing import Any
 
 import httpx2
 import pytest
+from fake_grafana import forward_to
 from known_mesh import MEMBERS, KnownMesh, known_mesh
 from metric_servers import HOW_TO_INSTALL, is_installed, scraping, until_ready
 
 from meshkit_chaos.journal.reading import read_record
 from meshkit_chaos.journal.record import phase_spans
-from meshkit_chaos.measure.fake_grafana import forward_to
 from meshkit_chaos.measure.loopback import Answer, Handler, Request, serving
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]

@@ -6,11 +6,11 @@ import asyncio
 from itertools import pairwise
 
 import pytest
+from fake_prometheus import FakePrometheus
 from metric_source import MS, SECOND, ScrapedMesh, external, watch
 from virtual_time import VirtualLoop
 
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.measure.fake_prometheus import FakePrometheus
 from meshkit_chaos.measure.loopback import Answer, Request
 from meshkit_chaos.promql import NoData, evaluate, labels_of, parse, single
 from meshkit_chaos.slo import Duration

@@ -43,10 +43,6 @@ class Source:
         return tuple(ast.walk(self.tree))
 
     @property
-    def length(self) -> int:
-        return self.text.count("\n")
-
-    @property
     def module(self) -> str:
         """As it is imported: ``meshkit_chaos.slo.band``."""
         parts = self.path.relative_to(SRC).with_suffix("").parts

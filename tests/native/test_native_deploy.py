@@ -10,10 +10,10 @@ from pathlib import Path
 import pytest
 from msgspec import structs
 
-from meshkit_chaos.cli.built import as_built
 from meshkit_chaos.clock import SystemClock, ulid
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
 from meshkit_chaos.errors import CannotRun, EnvironmentProblem
+from meshkit_chaos.execution.native_builds import as_built
 from meshkit_chaos.faults import Kill, Start
 from meshkit_chaos.journal.events import DeployDone, MemberUp
 from meshkit_chaos.native.placing import placed_at

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from command_lines import command
 
-from meshkit_chaos.cli.packs import packs
+from meshkit_chaos.authoring.packs import packs
 
 ROW = re.compile(r"^\| `([a-z0-9-]+)` \| ", re.MULTILINE)
 ID = re.compile(r"^  - id: (\S+)$", re.MULTILINE)

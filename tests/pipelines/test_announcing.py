@@ -10,7 +10,7 @@ import pytest
 from meshkit_chaos.cli.app import run
 from meshkit_chaos.judge.verdict import EnvironmentName, InvocationVerdict, Repetition, VerdictName
 from meshkit_chaos.pipelines.announcing import announcements
-from meshkit_chaos.pipelines.settings import PLATFORMS, Platform
+from meshkit_chaos.pipelines.platforms.table import PLATFORMS
 
 SIMULATED = Path(__file__).resolve().parents[2] / "src/meshkit_chaos/starter/simulated-mesh.yaml"
 SCENARIOS = Path(__file__).resolve().parents[2] / "src/meshkit_chaos/demo/chaos-scenarios.yaml"
@@ -42,7 +42,7 @@ def test_a_pass_says_nothing() -> None:
 
 @pytest.mark.parametrize("verdict", ["fail", "inconclusive", "invalid", "not-run"])
 @pytest.mark.parametrize("platform", PLATFORMS)
-def test_whatever_did_not_pass_is_an_error(verdict: VerdictName, platform: Platform) -> None:
+def test_whatever_did_not_pass_is_an_error(verdict: VerdictName, platform: str) -> None:
     """Never a warning or a notice: those are easily taken for green."""
     for asked in (invocation(repetition("a", verdict), verdict=verdict), invocation(verdict=verdict)):
         said = announcements(asked, to=platform)

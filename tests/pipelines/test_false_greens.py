@@ -8,8 +8,8 @@ import pytest
 from shipped import own_files, users_files
 
 from meshkit_chaos.errors import DocumentError
-from meshkit_chaos.pipelines.definition import read_definition
 from meshkit_chaos.pipelines.false_greens import false_greens, runs_chaos
+from meshkit_chaos.pipelines.parsing import read_definition
 from meshkit_chaos.pipelines.pins import PINS
 from meshkit_chaos.pipelines.rules import RULES
 

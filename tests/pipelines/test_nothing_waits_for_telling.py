@@ -5,7 +5,8 @@ from __future__ import annotations
 import pytest
 from shipped import USERS, users_files
 
-from meshkit_chaos.pipelines.definition import Definition, read_definition, text_of
+from meshkit_chaos.pipelines.definition import Definition, text_of
+from meshkit_chaos.pipelines.parsing import read_definition
 
 TELLING = {"tell", "chaos_tell", "chaos-tell"}
 SHOWING = {"dashboard", "pages"}

@@ -12,13 +12,14 @@ import pytest
 from file_mesh import FileMesh
 from shipped import parsed
 
-from meshkit_chaos.pipelines.settings import PLATFORMS, PipelineSettings, Platform
+from meshkit_chaos.pipelines.platforms.table import PLATFORMS
+from meshkit_chaos.pipelines.settings import PipelineSettings
 from meshkit_chaos.pipelines.writing import definitions
 
 SETTINGS = PipelineSettings(file="scenarios.yaml", environments=("env.yaml",), command="", allow_commands=True)
 
 
-def script(platform: Platform) -> str:
+def script(platform: str) -> str:
     """What the last step of the job runs."""
     text = next(text for place, text in definitions(platform, SETTINGS).items() if place.endswith("chaos-recover.yml"))
     jobs: Any = parsed(text)["jobs"]
@@ -29,7 +30,7 @@ def script(platform: Platform) -> str:
 @pytest.mark.slow
 @pytest.mark.parametrize("platform", PLATFORMS)
 def test_it_is_green_when_nothing_is_to_be_done_and_after_it_was_done(
-    platform: Platform, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    platform: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """On a machine that knows nothing of the mesh; then on one where a run crashed, whose member is started."""
     monkeypatch.setenv("MESHKIT_CHAOS_STATE", str(tmp_path / "state"))

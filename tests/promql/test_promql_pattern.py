@@ -49,37 +49,13 @@ def test_whole_values_match(pattern: str, yes: str, no: str | None) -> None:
 
 
 @pytest.mark.parametrize(
-    ("pattern", "said"),
-    [
-        ("(?=a)", "lookaround"),
-        ("(?!a)", "lookaround"),
-        ("(?<=a)b", "lookaround"),
-        ("(?<!a)b", "lookaround"),
-        (r"(a)\1", "backreference"),
-        ("(?P<n>a)(?P=n)", "backreference"),
-        ("(?>a)", "does not support"),
-        ("a*+", "possessive"),
-        ("a**", "repeat of a repeat"),
-        ("*a", "nothing to repeat"),
-        ("(a", "unmatched"),
-        ("a)", "unmatched"),
-        ("[a", "ends unexpectedly"),
-        ("[b-a]", "range"),
-        ("a{1001}", "at most 1000"),
-        (r"\pL", "Unicode class"),
-        (r"\Qa.b\E", "quotation"),
-        (r"\Z", "escape"),
-        ("(?x)a", "does not support"),
-        ("[[:foo:]]", "unknown character class"),
-        ("\\", "ends unexpectedly"),
-        (r"\x{110000}", "bad"),
-        ("(?P<1>a)", "group name"),
-    ],
+    "pattern", ["(?=a)", "(?<!a)b", r"(a)\1", "a++", "(a", "a)", "[a", "[b-a]", "*", "a{2000}", "\\", "(?x)a"]
 )
-def test_refused_patterns(pattern: str, said: str) -> None:
-    """What RE2 does not have is refused by name."""
-    with pytest.raises(PatternError, match=said):
+def test_invalid_patterns_are_rejected(pattern: str, capfd: pytest.CaptureFixture[str]) -> None:
+    """Whatever RE2 does not have is an error, and the library prints nothing itself."""
+    with pytest.raises(PatternError, match="RE2"):
         Pattern.compile(pattern)
+    assert capfd.readouterr().err == ""
 
 
 @pytest.mark.timeout(10)

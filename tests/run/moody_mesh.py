@@ -14,10 +14,10 @@ from typing import Literal
 from msgspec import structs
 from virtual_runs import RUN, Ran, Staged, plan_of
 
-from meshkit_chaos.cli.run_targets import sampler_for
 from meshkit_chaos.environments.kinds.simulated.environment import SimulatedEnvironment
 from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_virtually
 from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.execution.targets import sampler_for
 from meshkit_chaos.faults import Kill, LeverCall, LeverName, MemberState, Start, lever_name
 from meshkit_chaos.journal.reading import read_record
 from meshkit_chaos.judge.judge import judge

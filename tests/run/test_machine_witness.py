@@ -10,10 +10,10 @@ from virtual_runs import Ran, Staged, document, run_virtual, scenario_text
 
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.judge.excusing import HAD_ENOUGH
-from meshkit_chaos.measure.staged_machine import IDLE, Load, StagedMachine
 from meshkit_chaos.report.machine import machine_plots
 from meshkit_chaos.report.model import run_report
 from meshkit_chaos.report.run_drawings import axis_of, course_of
+from staged_machine import IDLE, Load, StagedMachine
 
 BY_OTHERS = Load(others=0.9, members=0.1)
 BY_HOST = Load(host=0.3, others=0.1)

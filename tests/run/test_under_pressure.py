@@ -15,7 +15,7 @@ from meshkit_chaos.faults.conditions import NOT_MEASURED
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.judge.judge import judge
 from meshkit_chaos.judge.machine import shortages
-from meshkit_chaos.measure.staged_machine import Load, StagedMachine
+from staged_machine import Load, StagedMachine
 
 WRITES = """
 version: 1

@@ -12,10 +12,10 @@ import httpx2
 import pytest
 from virtual_runs import ENVIRONMENT, RUN, Ran, Staged, described, document, plan_of, run_virtual, scenario_text
 
-from meshkit_chaos.cli.run_targets import sampler_for
 from meshkit_chaos.environments.kinds.simulated.environment import SimulatedEnvironment
 from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_virtually
 from meshkit_chaos.errors import JournalUnwritable
+from meshkit_chaos.execution.targets import sampler_for
 from meshkit_chaos.faults import MemberState
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.store import Journal, read_journal

@@ -16,11 +16,12 @@ from pathlib import Path
 import httpx2
 
 from meshkit_chaos.campaign.campaign import Campaign, RunOf, run_campaign
-from meshkit_chaos.cli.run import conclude
-from meshkit_chaos.cli.run_targets import sampler_for
+from meshkit_chaos.cli.outcome import show
 from meshkit_chaos.clock import Clock, ManualClock
 from meshkit_chaos.environments.kinds.simulated.environment import Misbehaviour, SimulatedEnvironment
 from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_virtually
+from meshkit_chaos.execution.reports import report_results
+from meshkit_chaos.execution.targets import sampler_for
 from meshkit_chaos.faults import LeverName
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.reading import read_record
@@ -308,7 +309,7 @@ def invoke(
 def concluded(out: Path, *, told: list[str] | None = None) -> Invoked:
     """Derive all documents of an invocation, as every command that judges does."""
     with captured() as (printed, _):
-        code = conclude(out, form="json")
+        code = show(report_results(out), form="json")
     return Invoked(out=out, code=code, printed=printed(), told=told or [])
 
 

@@ -14,9 +14,9 @@ from pathlib import Path
 from troubles import Killed, TroubledMesh, Truth, WatchedJournal
 from worlds import World
 
-from meshkit_chaos.cli.run_targets import sampler_for
 from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop
 from meshkit_chaos.errors import JournalUnwritable
+from meshkit_chaos.execution.targets import sampler_for
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.reading import read_record
 from meshkit_chaos.journal.record import Record

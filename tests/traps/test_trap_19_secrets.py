@@ -12,7 +12,7 @@ import signal
 import subprocess
 import sys
 import zlib
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from pathlib import Path
 from urllib.parse import quote_plus
 
@@ -136,11 +136,10 @@ class Corner:
 
 
 @pytest.fixture
-def corner(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> Iterator[Corner]:
+def corner(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> Corner:
     monkeypatch.setenv("MESHKIT_CHAOS_STATE", str(tmp_path / "state"))
     monkeypatch.setenv("SOME_TOKEN", TOKEN)
-    yield Corner(tmp_path, capsys)
-    app.conceal(str)
+    return Corner(tmp_path, capsys)
 
 
 def test_trap_19_a_secret_that_members_are_given_and_print_reaches_no_file(corner: Corner) -> None:

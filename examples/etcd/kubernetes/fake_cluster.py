@@ -11,8 +11,8 @@ import click
 import yaml
 
 import meshkit_chaos
-from meshkit_chaos.cli.reading import load_environment_alone
 from meshkit_chaos.environments.kinds.kubernetes.fake.cluster import cluster_of_processes
+from meshkit_chaos.input_files import load_environment_alone
 
 PACK = Path(meshkit_chaos.__file__).parent / "packs" / "etcd"
 MANIFESTS = list(yaml.safe_load_all((Path(__file__).parent / "k8s" / "etcd.yaml").read_bytes()))

@@ -6,8 +6,7 @@ import importlib
 import os
 import sys
 import traceback
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from collections.abc import Sequence
 from itertools import pairwise
 from pathlib import Path
 from typing import Final
@@ -16,7 +15,10 @@ import click
 
 from meshkit_chaos.cli.agent_commands import guarded
 from meshkit_chaos.cli.groups import CommandGroup
+from meshkit_chaos.cli.verbosity import add_verbosity_options, logging_to_stderr
 from meshkit_chaos.errors import ChaosError, DocumentError
+from meshkit_chaos.exit_status import TRACEBACK_VARIABLE, log_internal_error, tracking_exit_status
+from meshkit_chaos.logs import logger, redact
 
 _GROUPS: Final[dict[str, dict[str, tuple[str, str]]]] = {
     "Get started": {
@@ -26,12 +28,13 @@ _GROUPS: Final[dict[str, dict[str, tuple[str, str]]]] = {
     },
     "Write scenarios": {
         "new": ("new", "Add a scenario and its tests to a scenario file."),
-        "lint": ("documents", "Check scenario, test, environment, policy and override files."),
+        "lint": ("lint", "Check scenario, test, environment, policy and override files."),
         "test": ("rehearse", "Test scenarios against a simulated system, in virtual time."),
-        "plan": ("documents", "Show what a run would do, or why it cannot run."),
+        "plan": ("plan", "Show what a run would do, or why it cannot run."),
         "calibrate": ("calibrate", "Freeze and kill all members to find indicators that miss an outage."),
+        "list": ("listing", "List the available faults, or the scenarios of a file."),
         "rule": ("rule", "Explain a lint rule."),
-        "schema": ("documents", "Print the JSON Schema of a file type, for editors."),
+        "schema": ("schema", "Print the JSON Schema of a file type, for editors."),
     },
     "Run": {
         "run": ("run", "Run scenarios and evaluate their objectives."),
@@ -101,56 +104,32 @@ def cli() -> None:
     """
 
 
-@dataclass(slots=True)
-class _Ending:
-    """What counts for the exit code besides what the command itself gives."""
-
-    results: Path | None = None
-    own_error: bool = False
-
-
-def runs_in(out: Path) -> None:
-    """From now on runs are at work in ``out``: whatever breaks, that they left something broken comes before it."""
-    if (context := click.get_current_context(silent=True)) is not None:
-        context.ensure_object(_Ending).results = out
-
-
-def admit(error: Exception) -> None:
-    """Say an error of ours that keeps the command from nothing else; it then ends with 5, if not with 3.
-
-    Where there is no command that could end so, the error is raised.
-    """
-    context = click.get_current_context(silent=True)
-    if context is None:
-        raise error
-    context.ensure_object(_Ending).own_error = True
-    _show_internal(error)
+add_verbosity_options(cli, hidden=False)
 
 
 def run(arguments: Sequence[str]) -> int:
     """Run one command line and give its exit code; no traceback for what is not our own mistake."""
-    ending = _Ending()
-    with guarded():
-        code, broke = _run(arguments, ending)
-        if broke and code != DIRTY and ending.results is not None and _left_dirty(ending.results):
+    with guarded(), logging_to_stderr(), tracking_exit_status() as status:
+        code, broke = _run(arguments)
+        if broke and code != DIRTY and status.results is not None and _left_dirty(status.results):
             return DIRTY
-    return INTERNAL if ending.own_error and code != DIRTY else code
+    return INTERNAL if status.internal_error and code != DIRTY else code
 
 
-def _run(arguments: Sequence[str], ending: _Ending) -> tuple[int, bool]:
+def _run(arguments: Sequence[str]) -> tuple[int, bool]:
     """The exit code, and whether the command broke before it could give one itself."""
     try:
-        result = cli.main(args=list(arguments), prog_name="meshkit-chaos", standalone_mode=False, obj=ending)
+        result = cli.main(args=list(arguments), prog_name="meshkit-chaos", standalone_mode=False)
     except click.ClickException as error:
         error.show()
         return USAGE, True
     except click.Abort:
-        say("interrupted")
+        logger.error("interrupted")
         return 2, True
     except ChaosError as error:
         _show(error)
         if "--format=json" in arguments or ("--format", "json") in pairwise(arguments):
-            say(_as_json(error))
+            logger.error(_as_json(error))
         return error.exit_code, True
     except BrokenPipeError:
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
@@ -158,7 +137,7 @@ def _run(arguments: Sequence[str], ending: _Ending) -> tuple[int, bool]:
     except OSError as error:
         return _refused_by_the_system(error), True
     except Exception as error:  # noqa: BLE001  # the border: whatever comes here is ours, and has its own exit code
-        _show_internal(error)
+        log_internal_error(error)
         return INTERNAL, True
     return result if isinstance(result, int) else 0, False
 
@@ -169,11 +148,11 @@ def _refused_by_the_system(error: OSError) -> int:
 
     told = as_operators(error)
     if told is None:
-        _show_internal(error)
+        log_internal_error(error)
         return INTERNAL
     _show(told)
-    if os.environ.get("MESHKIT_CHAOS_TRACEBACK"):
-        say(traceback.format_exc())
+    if os.environ.get(TRACEBACK_VARIABLE):
+        logger.error(traceback.format_exc())
     return told.exit_code
 
 
@@ -188,54 +167,22 @@ def _left_dirty(out: Path) -> bool:
             if torn_down(folder)
             else f"hint: meshkit-chaos recover {out}"
         )
-        say(f"the run in {folder} left its environment dirty; {cure}")
+        logger.error(f"the run in {folder} left its environment dirty; {cure}")
     return bool(runs)
-
-
-def _as_it_is(text: str) -> str:
-    return text
-
-
-_hide: Callable[[str], str] = _as_it_is
-
-
-def conceal(hide: Callable[[str], str]) -> None:
-    """Let whatever is said from now on go through ``hide``: whoever reads secrets keeps them from the terminal, too."""
-    global _hide  # noqa: PLW0603  # a process talks to one terminal, and an error anywhere in it may hold a secret
-    _hide = hide
-
-
-def say(text: str) -> None:
-    """Talk goes to stderr; stdout is data. That nobody listens any more (a closed pipe, a terminal gone) stops nothing."""
-    try:
-        click.echo(_hide(text), err=True)
-    except OSError:
-        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stderr.fileno())
 
 
 def _show(error: ChaosError) -> None:
     if isinstance(error, DocumentError):
-        say(error.message)
+        logger.error(error.message)
         return
-    say(f"error: {error.message}")
+    logger.error(f"error: {error.message}")
     if error.hint:
-        say(f"hint: {error.hint}")
+        logger.error(f"hint: {error.hint}")
 
 
 def _as_json(error: ChaosError) -> str:
     """Format the error as one line of JSON. It goes to stderr, because scripts take any output on stdout for a result."""
     import json  # noqa: PLC0415  # start-up time
 
-    fields = {"type": type(error).__name__, "category": error.who, "message": _hide(error.message), "hint": _hide(error.hint)}
+    fields = {"type": type(error).__name__, "category": error.who, "message": redact(error.message), "hint": redact(error.hint)}
     return json.dumps({"error": fields}, ensure_ascii=False)
-
-
-def _show_internal(error: Exception) -> None:
-    say(f"internal error: {type(error).__name__}: {error}")
-    if os.environ.get("MESHKIT_CHAOS_TRACEBACK"):
-        say(traceback.format_exc())
-    else:
-        say(
-            "hint: this is a bug in meshkit-chaos. Set MESHKIT_CHAOS_TRACEBACK=1 to print the traceback, and include it in "
-            "your report."
-        )

@@ -2,26 +2,19 @@
 
 from __future__ import annotations
 
-from contextlib import closing
 from pathlib import Path
 
 import click
 import msgspec
 
 from meshkit_chaos.calibration.outages import OUTAGES, Outage
-from meshkit_chaos.calibration.runner import Calibration, calibrate
 from meshkit_chaos.calibration.text import calibration_text
-from meshkit_chaos.cli import run as running
-from meshkit_chaos.cli.app import conceal, runs_in, say
-from meshkit_chaos.cli.built import BUILT
 from meshkit_chaos.cli.histories import HISTORY
-from meshkit_chaos.cli.options import ALLOW, ENVIRONMENT, FILE, FORMAT, VARS, duration, json_text, pairs
-from meshkit_chaos.cli.run_targets import RunTarget
-from meshkit_chaos.cli.standing_place import StandingPlace
-from meshkit_chaos.clock import SystemClock
+from meshkit_chaos.cli.options import ALLOW, BUILT, ENVIRONMENT, FILE, FORMAT, VARS, duration, json_text, pairs
 from meshkit_chaos.errors import UsageError
-from meshkit_chaos.report.live import LiveView
-from meshkit_chaos.run.signals import minded
+from meshkit_chaos.execution.calibration_run import run_calibration
+from meshkit_chaos.execution.invocation import TargetOptions
+from meshkit_chaos.logs import logger, redact
 from meshkit_chaos.slo import Duration
 
 
@@ -71,47 +64,21 @@ def calibrate_command(
     Exit codes: 0 every indicator detected the outages, 1 an indicator stayed good, was never good or had no data, 2 an outage
     could not be run or observed, 3 the environment was left dirty, 4 the command line or a file is wrong.
     """
-    variables, length = pairs(given, option="--var"), _hold(hold)
-    with LiveView(echo=say, console=running.console()) as view:
-        talk = running.RunTeller(view).talk()
-        place, scenarios = running.open_place(
-            file, environment, variables, talk, wait=running.NO_TIME, allow=allow, built=built
-        )
-        with closing(place):
-            _require_consent(place, allow_outage=allow_outage)
-            calibration = Calibration(
-                file=scenarios,
-                environment=place.description,
-                capabilities=place.capabilities,
-                outages=(only,) if only else OUTAGES,
-                hold=length,
-            )
-            place.permit(tuple(calibration.scenarios.values()), allow=allow)
-            conceal(place.redactor.text)
-            with running.lease_for(place, history, None, wait=running.NO_TIME) as lease, minded() as signals:
-                folder = running.fresh_folder(out, parent=Path("chaos-calibration"))
-                runs_in(folder)
-                execute = lease.guarded(place.execute) if lease else place.execute
-                result = calibrate(calibration, out=folder, execute=execute, clock=SystemClock(), stopped=signals.stopped)
+    variables = pairs(given, option="--var")
+    target = TargetOptions(
+        file=file, environment=environment, variables=variables, allow_commands=allow, built=built, history=history
+    )
+    result, folder = run_calibration(target, only=only, hold=_hold(hold), out=out, allow_outage=allow_outage)
     if form == "json":
-        click.echo(place.redactor.text(json_text(msgspec.to_builtins(result))))
+        click.echo(redact(json_text(msgspec.to_builtins(result))))
     else:
-        say("")
-        click.echo(place.redactor.text(calibration_text(result, recover=f"meshkit-chaos recover {folder}")), nl=False)
+        logger.info("")
+        click.echo(redact(calibration_text(result, recover=f"meshkit-chaos recover {folder}")), nl=False)
     return result.exit_code
 
 
 def _hold(text: str | None) -> Duration | None:
     hold = None if text is None else duration(text, option="--hold")
-    if hold is not None and hold <= running.NO_TIME:
+    if hold is not None and hold <= Duration(0):
         raise UsageError(f"--hold is {text}; expected a duration above zero", hint="for example, --hold 10s")
     return hold
-
-
-def _require_consent(place: RunTarget, *, allow_outage: bool) -> None:
-    if isinstance(place, StandingPlace) and not allow_outage:
-        raise UsageError(
-            f"calibrate would take down all {len(place.capabilities.members)} members of {place.description.name} at the same "
-            "time, and that environment was not deployed by this command",
-            hint="add --allow-outage if an outage there is acceptable, or choose a disposable environment with --env FILE",
-        )

@@ -9,20 +9,22 @@ from pathlib import Path
 
 import click
 
-from meshkit_chaos.cli.app import conceal, say
-from meshkit_chaos.cli.histories import HISTORY, open_history
-from meshkit_chaos.cli.notify_channels import ROUTES_OPTION, open_channel, read_routes
+from meshkit_chaos.cli.histories import HISTORY
+from meshkit_chaos.cli.notify_channels import ROUTES_OPTION
 from meshkit_chaos.cli.options import FORMAT, json_text
-from meshkit_chaos.cli.reading import read_document
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.culprit.comparison_text import compare_markdown
 from meshkit_chaos.culprit.pull_request_comment import PullRequests
 from meshkit_chaos.culprit.results import BisectResult, CompareResult, read_result
 from meshkit_chaos.culprit.ticket_comment import comment_on_ticket, reports_of
-from meshkit_chaos.deliver.channels.channel import ServerReach
+from meshkit_chaos.deliver.channels.reach import ServerReach
 from meshkit_chaos.deliver.exchange import open_exchange
+from meshkit_chaos.deliver.routes_file import open_channel, read_routes
 from meshkit_chaos.deliver.tracking import Tickets, TrackerStopped
 from meshkit_chaos.errors import CannotRun, UsageError
+from meshkit_chaos.history.opening import open_history
+from meshkit_chaos.input_files import read_document
+from meshkit_chaos.logs import add_redactor, logger
 from meshkit_chaos.measure.access import SourceSecrets
 from meshkit_chaos.scenario.metric_sources import SecretRef
 
@@ -65,7 +67,7 @@ def comment_command(file: Path, routes: Path, history: str, link: str, head: str
         click.echo(json_text([{"did": did, "url": url} for did, url in posted]))
     else:
         words = {"said already": "already posted", "renewed": "updated"}
-        say("\n".join(f"{words.get(did, did)}: {url}" for did, url in posted) or f"no comment was posted: {reason}")
+        logger.info("\n".join(f"{words.get(did, did)}: {url}" for did, url in posted) or f"no comment was posted: {reason}")
     return 0
 
 
@@ -91,7 +93,7 @@ def _to_pull_request(result: CompareResult, *, head: str, author: str) -> Iterat
         hint = "set them as a GitHub workflow does, for example to https://api.github.com and OWNER/NAME"
         raise CannotRun("GITHUB_API_URL or GITHUB_REPOSITORY is missing or invalid", hint=hint)
     secrets = SourceSecrets(folder=Path())
-    conceal(secrets.redacted)
+    add_redactor(secrets.redacted)
     token = secrets.read(SecretRef(env="GITHUB_TOKEN"), what="the token for the pull request")
     headers = {"Authorization": f"Bearer {token}", "Accept": "application/vnd.github+json"}
     exchange = open_exchange(ServerReach(), secrets=secrets, folder=Path(), clock=SystemClock(), headers=headers)

@@ -10,14 +10,15 @@ from typing import Any
 
 import click
 
-from meshkit_chaos.cli.app import say
-from meshkit_chaos.cli.dashboard_sources import sources
 from meshkit_chaos.cli.gate_answer import LOG, POLICY_REF, SIGNERS
 from meshkit_chaos.cli.groups import CommandGroup
-from meshkit_chaos.cli.histories import open_history, open_project, placed
+from meshkit_chaos.cli.histories import placed
 from meshkit_chaos.cli.options import FORMAT, json_text
+from meshkit_chaos.dashboard.open_sources import sources
 from meshkit_chaos.errors import UsageError
+from meshkit_chaos.history.opening import open_history, open_project
 from meshkit_chaos.judge.phrases import counted
+from meshkit_chaos.logs import logger
 
 _POLICY = click.option(
     "--policy",
@@ -88,7 +89,7 @@ def export_command(folder: Path, history: str, artifacts: str | None, drawn: int
 
     def progress(count: int) -> None:
         if count % _MANY == 0:
-            say(f"{count} pages written")
+            logger.info(f"{count} pages written")
 
     with open_project(history, artifacts=artifacts, name=shown["project"]) as opened:
         made_of = sources(opened, files=files, **shown)
@@ -147,7 +148,7 @@ def serve_command(host: str, port: int, **options: Any) -> int:
 
     It also serves /metrics for Prometheus, /badge/…, /api/v1/… (described by /api/openapi.json), /evidence/… and /healthz.
     """
-    from meshkit_chaos.cli.dashboard_serving import serve  # noqa: PLC0415  # what serves is for those who need it
+    from meshkit_chaos.dashboard.server.serving import serve  # noqa: PLC0415  # what serves is for those who need it
 
     serve(host=host, port=port, **options)
     return 0

@@ -7,6 +7,7 @@ import os
 import shlex
 import sys
 from contextlib import closing
+from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Final
@@ -14,18 +15,18 @@ from typing import Final
 import click
 import msgspec
 
-from meshkit_chaos.campaign.campaign import Campaign
-from meshkit_chaos.campaign.results import Results, read_results
-from meshkit_chaos.cli.app import say
+from meshkit_chaos.campaign.results import Results
 from meshkit_chaos.cli.options import FORMAT, json_text
-from meshkit_chaos.cli.outcome import show, write_documents
-from meshkit_chaos.cli.reading import SCENARIOS, load_both
-from meshkit_chaos.cli.run import RunTeller, carry_out, console, fresh_folder
-from meshkit_chaos.cli.run_targets import MACHINE, DeployedPlace, RunTarget, SimulatedPlace, environment_class
+from meshkit_chaos.cli.outcome import show
 from meshkit_chaos.environments.kinds.process.resolving import lab_folder
 from meshkit_chaos.errors import UsageError
+from meshkit_chaos.execution.invocation import carry_out, fresh_folder, new_campaign
+from meshkit_chaos.execution.progress import RunTeller, live_progress
+from meshkit_chaos.execution.reports import report_results
+from meshkit_chaos.execution.targets import MACHINE, DeployedPlace, RunTarget, SimulatedPlace
+from meshkit_chaos.input_files import SCENARIOS, load_both
 from meshkit_chaos.journal.durable import make_folders
-from meshkit_chaos.report.live import LiveView
+from meshkit_chaos.logs import logger
 from meshkit_chaos.run.signals import minded
 from meshkit_chaos.scenario.environment import EnvironmentDescription, SimulatedMesh
 from meshkit_chaos.scenario.kinds.table import is_virtual
@@ -72,42 +73,23 @@ def demo_command(
     if nights is not None or today is not None:
         raise UsageError("--nights and --today need --history", hint="add --history, or remove these options")
     os.environ.setdefault(MACHINE, "ignored")  # on a busy machine there would be nothing to see but that it is busy
-    teller: RunTeller
     with minded() as signals:
-        with LiveView(echo=say, console=console()) as view:
-            teller = RunTeller(view)
-            folder = importlib.resources.files("meshkit_chaos") / "demo"
+        with live_progress() as progress:
             target = fresh_folder(out)
-            with importlib.resources.as_file(folder) as shipped:
+            with importlib.resources.as_file(importlib.resources.files("meshkit_chaos") / "demo") as shipped:
                 expected = decode((shipped / "expected.json").read_bytes(), dict[str, str])
                 file = _copy_documents(shipped, target)
             scenarios, described, _ = load_both(file, None)
-            place = _place(described, teller, simulated=simulated)
-            with closing(place):
-                campaign = Campaign(
-                    out=target,
-                    scenarios=scenarios.scenarios,
-                    environment=place.description,
-                    environment_class=environment_class(place.description),
-                    capabilities=place.capabilities,
-                    seed=1,
-                    subject={"demo": "simulated cluster" if is_virtual(place.description) else "etcd 3.5.1"},
-                    selection=(),
-                    file=str(file),
-                    file_digest=scenarios.digest,
-                    execute=place.execute,
-                    listener=teller,
-                    stopped=signals.stopped,
-                )
-                carry_out(campaign)
-        results = read_results(campaign.out)
-        recover = f"meshkit-chaos recover {campaign.out}"
-        code = show(results, write_documents(campaign.out, results, recover=recover), form=form, recover=recover)
-        return _compare(results, expected, code)
+            with closing(_place(described, progress, simulated=simulated)) as place:
+                campaign = new_campaign(place, None, scenarios, out=target, seed=1, listener=progress)
+                subject = {"demo": "simulated cluster" if is_virtual(place.description) else "etcd 3.5.1"}
+                carry_out(replace(campaign, subject=subject, stopped=signals.stopped))
+        reported = report_results(target)
+        return _compare(reported.results, expected, show(reported, form=form))
 
 
 def _history(folder: Path, *, nights: int, today: datetime | None, form: str) -> int:
-    from meshkit_chaos.cli.demo_history import make_history  # noqa: PLC0415  # only here
+    from meshkit_chaos.demo_history.simulation import make_history  # noqa: PLC0415  # only here
 
     make_folders(folder)
     day = None if today is None else int(today.replace(tzinfo=UTC).timestamp()) * 10**9
@@ -142,7 +124,7 @@ def _place(described: EnvironmentDescription, teller: RunTeller, *, simulated: b
             if simulated
             else f"there are no etcd binaries for {sys.platform}: they come with the extra meshkit-chaos[lab]"
         )
-        say(f"*** SIMULATED CLUSTER, {why}. No real process is started, and times are virtual. ***")
+        logger.warning(f"*** SIMULATED CLUSTER, {why}. No real process is started, and times are virtual. ***")
         return SimulatedPlace(as_simulated(described), {}, teller.talk())
     return DeployedPlace(described, {}, teller.talk())
 
@@ -160,12 +142,12 @@ def _compare(results: Results, expected: dict[str, str], code: int) -> int:
     if results.verdict.environment == "dirty":
         return code
     if got == expected:
-        say(
+        logger.info(
             "demo: every scenario had the expected verdict, including the one that is meant to fail: exit 0 (`run` would "
             "exit with code 1)"
         )
         return 0
     for name, wanted in expected.items():
         if got.get(name) != wanted:
-            say(f"demo: {name} is {got.get(name, 'missing')}, expected {wanted}")
+            logger.warning(f"demo: {name} is {got.get(name, 'missing')}, expected {wanted}")
     return UNEXPECTED

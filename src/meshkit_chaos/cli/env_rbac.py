@@ -8,11 +8,11 @@ import click
 import yaml
 
 from meshkit_chaos.campaign.selection import select
-from meshkit_chaos.cli.documents import load_for_plan
 from meshkit_chaos.cli.options import ENVIRONMENT, FILE, FORMAT, TAGS, VARS, json_text, pairs
 from meshkit_chaos.environments.kinds.driver import driver_of
 from meshkit_chaos.environments.resolving import with_variables
 from meshkit_chaos.errors import UsageError
+from meshkit_chaos.execution.plan_inputs import load_for_plan
 
 
 @click.command("rbac", epilog="Example: meshkit-chaos env rbac --env kubernetes.yaml | kubectl apply -f -")

@@ -2,32 +2,29 @@
 
 from __future__ import annotations
 
-import hashlib
 import os
 import sys
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 import click
-from msgspec import structs
 
-from meshkit_chaos.campaign.ci_run import ci_run_url
-from meshkit_chaos.cli.app import say
-from meshkit_chaos.cli.former_project import reject_renamed_repository
-from meshkit_chaos.cli.gate_answer import LOG, POLICY_REF, SIGNERS, Gate, keep_decision
-from meshkit_chaos.cli.gate_reading import forms, read_policy
+from meshkit_chaos.cli.gate_answer import LOG, POLICY_REF, SIGNERS
 from meshkit_chaos.cli.gate_writing import override_command, revoke_command
 from meshkit_chaos.cli.groups import CommandGroup
-from meshkit_chaos.cli.histories import HISTORY, open_history, placed, read_history
+from meshkit_chaos.cli.histories import HISTORY, placed
 from meshkit_chaos.cli.options import FORMAT, duration, json_text, pairs
-from meshkit_chaos.cli.reading import POLICY
 from meshkit_chaos.clock import SystemClock, iso
 from meshkit_chaos.errors import UsageError
+from meshkit_chaos.gate.files import forms, read_policy
+from meshkit_chaos.gate.release_check import Gate, check_release, file_sha256
+from meshkit_chaos.history.opening import open_history
+from meshkit_chaos.input_files import POLICY
+from meshkit_chaos.logs import logger
 from meshkit_chaos.slo.codec import builtins
 
 if TYPE_CHECKING:
     from meshkit_chaos.gate.decision import Decision
-    from meshkit_chaos.gate.policy import Policy
     from meshkit_chaos.gate.subject import Subject
 
 UNDECIDED = 2
@@ -102,59 +99,31 @@ def check_command(
     missing, too old or for another build, or if the policy requires nothing. Exits with code 4 if the policy is missing or
     invalid.
     """
-    from meshkit_chaos.history.plain_reading import PlainHistory  # noqa: PLC0415  # start-up time
-
     rules = read_policy(policy, policy_ref)
     gate = Gate(policy_ref=policy_ref, overrides=overrides, overrides_ref=overrides_ref, signers=allowed_signers, log=log)
-    file = gate.file()
-    subject = subject_of(stated, digests, rules)
-    with read_history(history, artifacts=artifacts) as opened:
-        if not isinstance(opened, PlainHistory):  # that is always the first project
-            reject_renamed_repository(history, artifacts=artifacts)
-        decision = gate.decide(opened, opened, rules, subject, SystemClock().wall_ns(), file)
-        decision = structs.replace(decision, ci_run=ci_run_url(os.environ))
-        keep_decision(opened.store, decision)
-    decision = _logged(decision, log)
+    decision = check_release(gate, rules, subject_of(stated, digests), history=history, artifacts=artifacts)
     _print(decision, form)
     if form != "text":
         from meshkit_chaos.report.gate_words import headline  # noqa: PLC0415  # start-up time
 
-        say(headline(decision))
+        logger.info(headline(decision))
     return decision.exit_code
 
 
-def subject_of(stated: tuple[str, ...], digests: tuple[str, ...], policy: Policy) -> Subject:
-    """The subject of a command line. Raises UsageError where it lacks what the policy tells results apart by."""
+def subject_of(stated: tuple[str, ...], digests: tuple[str, ...]) -> Subject:
+    """Return the build that the options --subject and --digest describe. Raises UsageError."""
     from meshkit_chaos.gate.subject import Subject  # noqa: PLC0415  # start-up time
 
     members: dict[str, str] = {}
     files: list[str] = []
     for given in digests:
         if Path(given).is_file():
-            files.append(_sha256(Path(given)))
+            files.append(file_sha256(Path(given)))
         elif "=" in given:
             members |= pairs([given], option="--digest")
         else:
             raise UsageError(f"--digest {given!r} is neither a file nor MEMBER=SHA256", hint="for example, --digest ./meshd")
-    subject = Subject(pairs=pairs(stated, option="--subject"), members=members, digests=tuple(files))
-    if not subject.known(policy.match):
-        option = "--subject commit=…" if policy.match == "commit" else "--digest FILE"
-        raise UsageError(f"the policy has `match: {policy.match}`, so {option} is required", hint=f"add {option}")
-    return subject
-
-
-def _sha256(path: Path) -> str:
-    with path.open("rb") as file:
-        return hashlib.file_digest(file, "sha256").hexdigest()
-
-
-def _logged(decision: Decision, log: Path | None) -> Decision:
-    if log is None:
-        return decision
-    from meshkit_chaos.gate.log import GateLog  # noqa: PLC0415  # start-up time
-
-    entry = GateLog(log).append("decision", builtins(decision), at=decision.at)
-    return structs.replace(decision, log_head=entry.hash)
+    return Subject(pairs=pairs(stated, option="--subject"), members=members, digests=tuple(files))
 
 
 def _print(decision: Decision, form: str) -> None:
@@ -236,9 +205,9 @@ def self_test_command(policy: Path, form: str) -> int:
             about = f" ({one.scenario})" if one.scenario else ""
             click.echo(f"{'OPENED' if one.opened else 'blocked'}  {one_line(one.situation + about)}")
     if not test.control.open:
-        say(f"this policy can never open the gate, so the self-test proves nothing: {test.control.sentence}")
+        logger.warning(f"this policy can never open the gate, so the self-test proves nothing: {test.control.sentence}")
         return UNDECIDED
-    say(f"{len(test.planted) - len(test.opened)} of {len(test.planted)} bad test cases were blocked")
+    logger.info(f"{len(test.planted) - len(test.opened)} of {len(test.planted)} bad test cases were blocked")
     return 1 if test.opened else 0
 
 
@@ -273,7 +242,7 @@ def log_command(log: Path | None, verifying: bool, head: str, form: str) -> int:
             click.echo(f"{entry.seq:>5}  {iso(entry.at)}  {one_line(logged(entry))}")
         click.echo(f"head {chain.head}")
     for problem in problems:
-        say(f"error: {log}: {problem}")
+        logger.error(f"error: {log}: {problem}")
     if not problems and (verifying or head):
         anchored = (
             "and the log contains the given head"
@@ -281,5 +250,5 @@ def log_command(log: Path | None, verifying: bool, head: str, form: str) -> int:
             else "but without --head, a completely rewritten log would not be detected"
         )
         count = len(chain.entries)
-        say(f"{count} {'entry' if count == 1 else 'entries'}; the hash chain is intact, {anchored}")
+        logger.info(f"{count} {'entry' if count == 1 else 'entries'}; the hash chain is intact, {anchored}")
     return 1 if problems else 0

@@ -4,23 +4,18 @@ from __future__ import annotations
 
 import hashlib
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
 from meshkit_chaos.cli.agent_commands import print_exactly
-from meshkit_chaos.cli.app import say
 from meshkit_chaos.cli.options import duration, stored_subject
-from meshkit_chaos.cli.overrides_file import append, revoke
-from meshkit_chaos.cli.reading import OVERRIDES, POLICY, read_document, refused
 from meshkit_chaos.clock import SystemClock, iso
-from meshkit_chaos.errors import ChaosError, UsageError
-from meshkit_chaos.slo.codec import builtins, encode
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from meshkit_chaos.gate.overrides import Override, Overrides
+from meshkit_chaos.errors import UsageError
+from meshkit_chaos.gate.overrides_file import append, log_override, read_overrides_file, require_second_approver, revoke
+from meshkit_chaos.input_files import OVERRIDES
+from meshkit_chaos.logs import logger
+from meshkit_chaos.slo.codec import encode
 
 
 @click.command(
@@ -138,13 +133,13 @@ def override_command(
     given = {key: value for key, value in entry.items() if value is not None}
     entries = [given | {"objective": one, "id": f"{given['id']}-{number}"} for number, one in enumerate(objectives, 1)]
     entries = entries if len(entries) > 1 else [given]
-    written = append(overrides, *entries, look=lambda file: _refuse_habit(file, overrides, log))
+    written = append(overrides, *entries, look=lambda file: require_second_approver(file, overrides, log))
     for one in written:
-        say(
+        logger.info(
             f"{overrides}: added {one.id}; it takes effect on the protected branch, so commit it and have it reviewed and "
             "merged"
         )
-        _log(one, log, now)
+        log_override(one, log, now)
     return 0
 
 
@@ -171,49 +166,27 @@ def revoke_command(name: str, reason: str, by: str, overrides: Path) -> int:
     The command appends an entry to the overrides file, and removes nothing. The revocation takes effect after it is merged into
     the protected branch.
     """
-    if name not in {one.id for one in _read(overrides).entries}:
-        known = ", ".join(one.id for one in _read(overrides).entries) or "none"
+    if name not in {one.id for one in read_overrides_file(overrides).entries}:
+        known = ", ".join(one.id for one in read_overrides_file(overrides).entries) or "none"
         raise UsageError(
             f"{overrides} contains no override {name!r}",
             hint=f"available: {known}; to revoke an override of another branch, check out that branch first",
         )
     revoke(overrides, {"id": name, "by": by, "reason": reason})
-    say(f"{overrides}: revoked {name}; the revocation takes effect on the protected branch, so commit it and have it merged")
+    logger.info(
+        f"{overrides}: revoked {name}; the revocation takes effect on the protected branch, so commit it and have it merged"
+    )
     return 0
-
-
-def _refuse_habit(file: Overrides, place: Path, log: Path | None) -> None:
-    """The gate counts overrides that were deleted, too, and would refuse this one once it is merged."""
-    from meshkit_chaos.cli.gate_reading import counted  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.gate.log import GateLog, verify  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.gate.overrides import second_approved  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.gate.renewals import MOST_ALONE, logged_states  # noqa: PLC0415  # start-up time
-
-    entries = verify(GateLog(log).read()).entries if log is not None and log.exists() else ()
-    newest = counted(file, place, ("HEAD", "refs/remotes/origin/HEAD"), [logged_states(entries)], _protects()).entries[-1]
-    if newest.renewal >= MOST_ALONE and not second_approved(newest):
-        raise UsageError(
-            f"this is renewal {newest.renewal} of the override for {newest.scenario}, {newest.objective} (deleted overrides "
-            "count too)",
-            hint="add --second-approver with a third person"
-            + ("" if "branch" in newest.subject else "; if the override is for another branch, add --subject branch=… instead"),
-        )
-
-
-def _protects() -> Callable[[str], bool]:
-    """As the policy here says, if there is one that can be read."""
-    from meshkit_chaos.cli.gate_reading import read_policy  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.gate.policy import protected  # noqa: PLC0415  # start-up time
-
-    try:
-        return read_policy(Path(POLICY), None).reviews
-    except ChaosError:
-        return protected
 
 
 def _print_statement(file: Path, name: str | None, scenario: str, objective: str) -> int:
     found = next(
-        (one for one in _read(file).entries if one.id == name and (one.scenario, one.objective) == (scenario, objective)), None
+        (
+            one
+            for one in read_overrides_file(file).entries
+            if one.id == name and (one.scenario, one.objective) == (scenario, objective)
+        ),
+        None,
     )
     if found is None:
         raise UsageError(
@@ -222,23 +195,3 @@ def _print_statement(file: Path, name: str | None, scenario: str, objective: str
         )
     print_exactly(found.statement())
     return 0
-
-
-def _read(file: Path) -> Overrides:
-    from meshkit_chaos.gate.load import read_overrides  # noqa: PLC0415  # start-up time
-
-    data = read_document(file)
-    loaded = read_overrides(data, path=str(file))
-    if loaded.value is None:
-        raise refused(loaded.problems, {str(file): data})
-    return loaded.value
-
-
-def _log(entry: Override, log: Path | None, now: int) -> None:
-    if log is None:
-        return
-    from meshkit_chaos.gate.log import GateLog  # noqa: PLC0415  # start-up time
-
-    body = {"sentence": f"{entry.id}: {entry.scenario}, {entry.objective} {entry.accept}, by {entry.approver}"}
-    sealed = GateLog(log).append("override", {**body, "override": builtins(entry)}, at=now)
-    say(f"log head {sealed.hash}")

@@ -10,6 +10,8 @@ from typing import Final
 
 import click
 
+from meshkit_chaos.cli.verbosity import add_verbosity_options
+
 _WHOLE: Final = 1000  # letters; click cuts a summary at 45 unless told otherwise
 
 
@@ -22,9 +24,12 @@ class CommandGroup(click.Group):
             formatter.write_dl([(name, one.get_short_help_str(_WHOLE)) for name, one in commands if one is not None])
 
     def resolve_command(self, ctx: click.Context, args: list[str]) -> tuple[str | None, click.Command | None, list[str]]:
-        if args and not args[0].startswith("-") and self.get_command(ctx, args[0]) is None:
+        if args and not ctx.resilient_parsing and not args[0].startswith("-") and self.get_command(ctx, args[0]) is None:
             from difflib import get_close_matches  # noqa: PLC0415  # start-up time
 
             near = get_close_matches(args[0], self.list_commands(ctx), n=1)
             ctx.fail(f"No such command {args[0]!r}." + (f" Did you mean {near[0]!r}?" if near else ""))
-        return super().resolve_command(ctx, args)
+        name, command, rest = super().resolve_command(ctx, args)
+        if command is not None:
+            add_verbosity_options(command, hidden=True)
+        return name, command, rest

@@ -8,20 +8,22 @@ from typing import Any, Final
 
 import click
 
-from meshkit_chaos.cli.app import say
-from meshkit_chaos.cli.gate_reading import decision_in
 from meshkit_chaos.cli.groups import CommandGroup
-from meshkit_chaos.cli.histories import derived_documents, open_history, placed
+from meshkit_chaos.cli.histories import placed
 from meshkit_chaos.cli.options import FORMAT, json_text, pairs
 from meshkit_chaos.errors import ChaosError, UsageError
+from meshkit_chaos.execution.reports import derived_documents
+from meshkit_chaos.gate.files import decision_in
 from meshkit_chaos.gate.stored_decisions import store_decision
 from meshkit_chaos.history.clusters import build_of, cluster_of, deciding_result
 from meshkit_chaos.history.comparing import compare
 from meshkit_chaos.history.evidence import LOG
 from meshkit_chaos.history.index import History
 from meshkit_chaos.history.model import Ask, PastInvocation, PastScenario
+from meshkit_chaos.history.opening import open_history
 from meshkit_chaos.history.renaming import present_names, renamed, results_renamed
 from meshkit_chaos.judge.phrases import counted
+from meshkit_chaos.logs import logger
 from meshkit_chaos.report.past import compared_lines, invocation_lines, mark_line, run_lines, trend_lines, whole_lines
 from meshkit_chaos.slo.codec import builtins
 
@@ -83,7 +85,7 @@ def import_command(outs: tuple[Path, ...], history: str, artifacts: str | None, 
                     continue
                 added = opened.add(out, documents=derived_documents)
             except ChaosError as error:
-                say(f"{out}: rejected: {error.message}\nhint: {error.hint}")
+                logger.warning(f"{out}: rejected: {error.message}\nhint: {error.hint}")
                 told.append({"out": str(out), "how": "refused", "why": error.message})
                 continue
             told.append({"out": str(out), "how": added.how, "invocation": added.invocation, "bundle": added.bundle})
@@ -124,9 +126,9 @@ def list_command(history: str, artifacts: str | None, subject: tuple[str, ...], 
     for line in invocation_lines(found[:limit], simulated=simulated) if found else ():
         click.echo(line)
     if len(found) > limit:
-        say(f"{counted(len(found) - limit, 'older invocation')} not shown; --limit shows more")
+        logger.info(f"{counted(len(found) - limit, 'older invocation')} not shown; --limit shows more")
     elif not found:
-        say("no invocations found")
+        logger.info("no invocations found")
     return 0
 
 

@@ -7,13 +7,13 @@ from pathlib import Path
 
 import click
 
-from meshkit_chaos.cli.app import say
-from meshkit_chaos.cli.histories import derived_documents, open_history, placed
+from meshkit_chaos.cli.histories import placed
 from meshkit_chaos.cli.history import PROBLEMS
 from meshkit_chaos.cli.options import FORMAT, duration, json_text
-from meshkit_chaos.cli.reading import POLICY
 from meshkit_chaos.clock import SystemClock
+from meshkit_chaos.execution.reports import derived_documents
 from meshkit_chaos.history.checking import CheckReport, rebuild, verify
+from meshkit_chaos.history.opening import open_history
 from meshkit_chaos.history.pruning import (
     carry_out,
     forget_deliveries,
@@ -24,7 +24,9 @@ from meshkit_chaos.history.pruning import (
     plan_prune,
 )
 from meshkit_chaos.history.retention import ComparedReleases, Fate, RetentionRules
+from meshkit_chaos.input_files import POLICY
 from meshkit_chaos.judge.phrases import counted
+from meshkit_chaos.logs import logger
 from meshkit_chaos.report.past import columns, when
 
 
@@ -158,8 +160,8 @@ def prune_command(
 
 def _compared(file: Path, now: int) -> ComparedReleases | None:
     """What the policy's comparisons stand on, now and later."""
-    from meshkit_chaos.cli.gate_reading import read_policy  # noqa: PLC0415  # start-up time
     from meshkit_chaos.gate.evidence import BASELINE_IN_CLUSTER, BASELINE_RESULTS  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.gate.files import read_policy  # noqa: PLC0415  # start-up time
 
     policy = read_policy(file, None)
     if policy.regression is None:
@@ -206,5 +208,5 @@ def _user() -> str:
     try:
         return getpass.getuser()
     except (KeyError, OSError):
-        say("the current user's name is unknown; pass a name with --by")
+        logger.warning("the current user's name is unknown; pass a name with --by")
         return "unknown"

@@ -2,22 +2,19 @@
 
 from __future__ import annotations
 
-import os
-import socket
-import time
-
 import click
 
 from meshkit_chaos.cli.groups import CommandGroup
-from meshkit_chaos.cli.histories import open_history, placed
+from meshkit_chaos.cli.histories import placed
 from meshkit_chaos.cli.options import FORMAT, duration, json_text
-from meshkit_chaos.errors import EnvironmentBusy, EnvironmentDirty
-from meshkit_chaos.history.leases import DIRTY, Lease, Leases
+from meshkit_chaos.errors import EnvironmentBusy
+from meshkit_chaos.execution.leases import take_lease, this_process
+from meshkit_chaos.history.leases import Leases
+from meshkit_chaos.history.opening import open_history
 from meshkit_chaos.history.projects import NO_PROJECT
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.slo.codec import builtins
 
-_POLL_S = 0.5
 _NAME = click.argument("name")
 _TOKEN = click.option("--token", type=click.IntRange(1), required=True, help="The fencing token that `lease take` printed.")
 _LASTING = click.option(
@@ -50,7 +47,7 @@ def take_command(name: str, history: str, artifacts: str | None, holder: str | N
     Exits with code 2 if the lease is still held by someone else after --wait.
     """
     with open_history(history, artifacts=artifacts, make=True, project=NO_PROJECT) as opened:
-        lease = take(
+        lease = take_lease(
             Leases(opened.database),
             name,
             holder=holder or this_process(),
@@ -59,39 +56,6 @@ def take_command(name: str, history: str, artifacts: str | None, holder: str | N
         )
     click.echo(json_text(builtins(lease)) if form == "json" else str(lease.token))
     return 0
-
-
-def take(leases: Leases, name: str, *, holder: str, lasting: Duration, wait: Duration, recovers: bool = False) -> Lease:
-    """Take a lease, asking again until it is free or the wait is over.
-
-    Raises EnvironmentBusy, and EnvironmentDirty for one whose environment was left broken, unless somebody ``recovers`` it.
-    """
-    left = wait.seconds
-    while (lease := leases.take(name, holder=holder, lasting=lasting, recovers=recovers)) is None:
-        held = leases.look(name)
-        if held is not None and held.holder.startswith(DIRTY):
-            raise EnvironmentDirty(f"the environment of the lease {name} is {held.holder}", hint=recovery_of(name))
-        if held is not None and left <= 0:
-            raise EnvironmentBusy(
-                f"the lease {name} is held by {held.holder} for another {Duration(held.left // 10**9 * 10**9)}",
-                hint="wait for it with --wait, or choose another environment",
-            )
-        time.sleep(_POLL_S)
-        left -= _POLL_S
-    return lease
-
-
-def recovery_of(name: str) -> str:
-    """What gives a dirty lease back."""
-    return (
-        f"run `meshkit-chaos recover` on the machine of that run, or on any machine: meshkit-chaos recover --lease {name} "
-        "--env FILE"
-    )
-
-
-def this_process() -> str:
-    """A holder's name that tells people whom to ask."""
-    return f"pid {os.getpid()} on {socket.gethostname()}"
 
 
 @lease_command.command("renew", epilog="Example: meshkit-chaos history lease renew staging --token 7 --for 30m")

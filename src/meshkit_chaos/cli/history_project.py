@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import click
 
-from meshkit_chaos.cli.histories import open_history, placed
+from meshkit_chaos.cli.histories import placed
 from meshkit_chaos.cli.options import FORMAT, json_text
 from meshkit_chaos.errors import UsageError
+from meshkit_chaos.history.opening import open_history
 from meshkit_chaos.history.places import opened_shelf
 from meshkit_chaos.history.project_areas import in_index, in_remote, register_in_index, register_in_remote
 from meshkit_chaos.history.projects import MAIN, NO_PROJECT, Project, area_of, current

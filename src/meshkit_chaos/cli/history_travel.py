@@ -11,22 +11,24 @@ import click
 from msgspec import structs
 
 from meshkit_chaos.campaign.campaign import write_derived
-from meshkit_chaos.cli.app import say
-from meshkit_chaos.cli.histories import derived_documents, open_history, placed
+from meshkit_chaos.cli.histories import placed
 from meshkit_chaos.cli.history import PROBLEMS
 from meshkit_chaos.cli.options import FORMAT, duration, json_text
-from meshkit_chaos.cli.projects import this_project
 from meshkit_chaos.errors import HistoryProblem, UsageError
+from meshkit_chaos.execution.reports import derived_documents
 from meshkit_chaos.history.branch import GitBranch
 from meshkit_chaos.history.bundles import spread, unpack
+from meshkit_chaos.history.current_project import this_project
 from meshkit_chaos.history.file_store import FileStore
 from meshkit_chaos.history.index import no_documents
 from meshkit_chaos.history.logs import read_logs
+from meshkit_chaos.history.opening import open_history
 from meshkit_chaos.history.places import opened_shelf
 from meshkit_chaos.history.project_areas import RemoteArea, in_remote, register_in_index, register_in_remote, require_identity
 from meshkit_chaos.history.projects import MAIN, area_of, new_area, repository_of
 from meshkit_chaos.history.travel import Transferred, pull, push
 from meshkit_chaos.judge.phrases import counted
+from meshkit_chaos.logs import logger
 
 if TYPE_CHECKING:
     from meshkit_chaos.history.index import History
@@ -96,7 +98,7 @@ def _own_area(remote: str, history: History, *, register: bool) -> Iterator[File
 
 def _tell(moved: Transferred, what: str, form: str) -> int:
     for name, why in moved.refused:
-        say(f"{name}: rejected: {why}")
+        logger.warning(f"{name}: rejected: {why}")
     if form == "json":
         refused = [{"name": name, "why": why} for name, why in moved.refused]
         told = {"invocations": moved.invocations, "marks": moved.marks, "deliveries": moved.deliveries, "logs": moved.logs}
@@ -114,7 +116,7 @@ def _logs(history: History, invocation: str) -> Mapping[str, bytes]:
     try:
         logs = read_logs(history.database, history.store, invocation)
     except HistoryProblem as problem:
-        say(f"{invocation}: its logs were skipped: {problem.message}")
+        logger.warning(f"{invocation}: its logs were skipped: {problem.message}")
         return {}
     return logs.data if logs is not None else {}
 

@@ -10,11 +10,11 @@ from typing import Final
 
 import click
 
-from meshkit_chaos.cli.app import say
+from meshkit_chaos.authoring.packs import Pack, pack_named, packs
 from meshkit_chaos.cli.options import FORMAT, json_text
-from meshkit_chaos.cli.packs import Pack, pack_named, packs
 from meshkit_chaos.environments.kinds.process.resolving import lab_folder
 from meshkit_chaos.errors import UsageError
+from meshkit_chaos.logs import logger
 
 _README: Final = "README.md"
 _LAB: Final = "etcd-lab.yaml"
@@ -68,7 +68,7 @@ def _list(form: str) -> int:
     else:
         width = max(len(pack.name) for pack in known)
         click.echo("\n".join(f"{pack.name:{width}}  {pack.about}" for pack in known))
-    say(f"next: meshkit-chaos init chaos --mesh {known[0].name}")
+    logger.info(f"next: meshkit-chaos init chaos --mesh {known[0].name}")
     return 0
 
 
@@ -84,7 +84,7 @@ def _written_all(folder: Path, files: dict[str, str], form: str, then: str) -> i
     _write(folder, files)
     written = [str(folder / name) for name in files]
     click.echo(json_text(written) if form == "json" else "\n".join(written))
-    say(f"next: {f'cd {folder} && ' if folder != Path() else ''}{then}")
+    logger.info(f"next: {f'cd {folder} && ' if folder != Path() else ''}{then}")
     return 0
 
 

@@ -9,14 +9,14 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from meshkit_chaos.campaign.campaign import RUNS
-from meshkit_chaos.cli.app import say
 from meshkit_chaos.cli.options import FORMAT, json_text
-from meshkit_chaos.cli.reading import load_alone
 from meshkit_chaos.errors import UsageError
+from meshkit_chaos.input_files import load_alone
 from meshkit_chaos.journal.reading import read_record
 from meshkit_chaos.journal.store import JOURNAL
 from meshkit_chaos.judge.mutations import MUTATIONS, Mutant, mutants
 from meshkit_chaos.judge.phrases import counted
+from meshkit_chaos.logs import logger
 
 if TYPE_CHECKING:
     from meshkit_chaos.journal.record import Record
@@ -113,8 +113,8 @@ def _remark(mutant: dict[str, Any]) -> str:
 
 def _concluded(told: list[dict[str, Any]]) -> int:
     if not told:
-        say("nothing was tested, because no key objective passed in the original run")
+        logger.warning("nothing was tested, because no key objective passed in the original run")
         return NOTHING
     green = [mutant for mutant in told if mutant["survives"]]
-    say(f"{counted(len(told), 'distortion')}, {len(green)} not detected")
+    logger.info(f"{counted(len(told), 'distortion')}, {len(green)} not detected")
     return SURVIVED if green else 0

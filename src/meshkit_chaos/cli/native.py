@@ -2,31 +2,26 @@
 
 from __future__ import annotations
 
-import importlib.metadata
-import os
-import signal
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 import click
 
-from meshkit_chaos.cli.app import say
 from meshkit_chaos.cli.groups import CommandGroup
 from meshkit_chaos.cli.histories import HISTORY
 from meshkit_chaos.cli.options import ALLOW, FORMAT, VARS, json_text, pairs
-from meshkit_chaos.errors import CannotRun, UsageError
+from meshkit_chaos.errors import UsageError
+from meshkit_chaos.execution.native_builds import BUILD_RESULT, build_binaries, read_built
 from meshkit_chaos.judge.phrases import counted
+from meshkit_chaos.logs import logger
 from meshkit_chaos.slo.codec import builtins
 
 if TYPE_CHECKING:
     from meshkit_chaos.journal.binaries import BinaryFacts
-    from meshkit_chaos.native.results import BuildReport
-    from meshkit_chaos.scenario.environment import BinaryDescription, Demand, EnvironmentDescription
+    from meshkit_chaos.scenario.environment import Demand
 
 REFUSED: Final = 1
 NOTHING_SHOWN: Final = 2
-RESULT: Final = "native-build.json"
-_MOST_RESULT_BYTES: Final = 16 * 1024 * 1024
 
 
 @click.group("native", cls=CommandGroup, epilog="Example: meshkit-chaos native verify out/meshkit")
@@ -107,78 +102,17 @@ def build_command(
 
     Exits with code 0 if every binary meets the environment's requirements, and 1 otherwise.
     """
-    from meshkit_chaos.cli.reading import load_environment_alone  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.input_files import load_environment_alone  # noqa: PLC0415  # start-up time
     from meshkit_chaos.journal.durable import write_durably  # noqa: PLC0415  # start-up time
     from meshkit_chaos.report.builds import build_junit, build_text  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.slo.codec import encode_pretty  # noqa: PLC0415  # start-up time
 
     described = load_environment_alone(environment)
-    chosen = _chosen(described, names)
-    _permit(described, chosen, allow=allow)
-    out.mkdir(parents=True, exist_ok=True)
-    (out / RESULT).unlink(missing_ok=True)  # that of an earlier build must not be taken for this one's
-    report = _carried_out(described, chosen, out, pairs(given, option="--var"))
-    write_durably(out / RESULT, encode_pretty(report))
+    report = build_binaries(described, names, out=out, variables=pairs(given, option="--var"), allow_commands=allow)
     if junit is not None:
         junit.parent.mkdir(parents=True, exist_ok=True)
         write_durably(junit, build_junit(report))
     click.echo(json_text(builtins(report)) if form == "json" else build_text(report))
     return 0 if report.ok else REFUSED
-
-
-def _chosen(described: EnvironmentDescription, names: tuple[str, ...]) -> tuple[BinaryDescription, ...]:
-    if not described.binaries:
-        raise UsageError(
-            f"environment {described.name} has no `binaries`",
-            hint="list the programs to build under `binaries:` in the environment file",
-        )
-    unknown = [name for name in names if name not in described.binaries]
-    if unknown:
-        known = ", ".join(described.binaries)
-        raise UsageError(f"environment {described.name} has no binary {unknown[0]!r}", hint=f"available: {known}")
-    return tuple(binary for name, binary in described.binaries.items() if not names or name in names)
-
-
-def _permit(described: EnvironmentDescription, chosen: tuple[BinaryDescription, ...], *, allow: bool) -> None:
-    from meshkit_chaos.environments.permission import CommandUse, refuse  # noqa: PLC0415  # start-up time
-
-    if not allow:
-        uses = [CommandUse(f"environment {described.name}, build of {one.name}", one.build) for one in chosen if one.build]
-        refuse(uses)
-
-
-def _carried_out(
-    described: EnvironmentDescription, chosen: tuple[BinaryDescription, ...], out: Path, given: dict[str, str]
-) -> BuildReport:
-    """Build one after the other; a signal ends the build that goes on, and us."""
-    from meshkit_chaos.clock import SystemClock  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.environments.resolving import merged_vars  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.environments.templates import render  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.native.build import Workplace, build  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.native.results import BuildReport  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.native.verify import host_platform  # noqa: PLC0415  # start-up time
-
-    values = {f"var.{name}": text for name, text in merged_vars(described, given).items()}
-    place = Workplace(base=Path(described.path).parent, logs=out, seen=os.environ, clock=SystemClock())
-    done = []
-    before = {number: signal.signal(number, signal.default_int_handler) for number in (signal.SIGTERM, signal.SIGHUP)}
-    try:
-        for binary in chosen:
-            say(f"{binary.name}: {' '.join(binary.build) or 'nothing to build'}")
-            done.append(build(binary, path=render(binary.path, values), place=place))
-    except KeyboardInterrupt:
-        raise CannotRun("interrupted; the running build was killed, and no result was written") from None
-    finally:
-        for number, handler in before.items():
-            signal.signal(number, handler)
-    return BuildReport(
-        environment=described.name,
-        environment_digest=described.digest,
-        platform=host_platform(),
-        tool=importlib.metadata.version("meshkit-chaos"),
-        ok=bool(done) and all(one.ok for one in done),
-        binaries=tuple(done),
-    )
 
 
 @native_command.command("compare", epilog="Example: meshkit-chaos native compare version=1.4.1 native-build --max-growth 10%")
@@ -214,11 +148,11 @@ def compare_command(then: str, now: str, history: str, max_growth: str | None, f
     elif found:
         click.echo(comparison_text(found))
     if not found:
-        say("there is no binary on either side")
+        logger.warning("there is no binary on either side")
         return NOTHING_SHOWN
     grown = [one.name for one in found if limit is not None and one.growth is not None and one.growth > limit]
     for name in grown:
-        say(f"{name} grew by more than {max_growth}")
+        logger.warning(f"{name} grew by more than {max_growth}")
     return REFUSED if grown or any(one.worse for one in found) else 0
 
 
@@ -228,7 +162,7 @@ def _binaries_of(given: str, history: str) -> dict[str, BinaryFacts | None]:
     path = Path(given)
     if "=" in given and not path.exists():
         return _released(given, history)
-    document = path / RESULT if path.is_dir() else path
+    document = path / BUILD_RESULT if path.is_dir() else path
     if document.suffix != ".json":
         return {document.name: verify(document)}
     return {one.name: one.facts for one in read_built(document).binaries}
@@ -236,8 +170,8 @@ def _binaries_of(given: str, history: str) -> dict[str, BinaryFacts | None]:
 
 def _released(subject: str, history: str) -> dict[str, BinaryFacts | None]:
     """The binaries of the newest run of a subject whose record describes any. Raises UsageError where there is none."""
-    from meshkit_chaos.cli.histories import open_history  # noqa: PLC0415  # start-up time
     from meshkit_chaos.history.model import Ask  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.history.opening import open_history  # noqa: PLC0415  # start-up time
 
     with open_history(history) as reader:
         results = reader.results(Ask(subject=pairs([subject], option="THEN and NOW")))
@@ -250,18 +184,3 @@ def _released(subject: str, history: str) -> dict[str, BinaryFacts | None]:
             "stored runs",
         )
     return {facts.name: facts for facts in told[0]}
-
-
-def read_built(path: Path) -> BuildReport:
-    """The result of a build, by its file or its folder. Raises UsageError."""
-    from meshkit_chaos.native.results import read_report  # noqa: PLC0415  # start-up time
-
-    document = path / RESULT if path.is_dir() else path
-    try:
-        with document.open("rb") as file:
-            data = file.read(_MOST_RESULT_BYTES)
-    except OSError as error:
-        raise UsageError(
-            f"{document} cannot be read: {error.strerror}", hint="pass the --out directory of `meshkit-chaos native build`"
-        ) from error
-    return read_report(data, path=str(document))

@@ -9,14 +9,17 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
-from meshkit_chaos.cli.app import USAGE, say
+from meshkit_chaos.cli.app import USAGE
 from meshkit_chaos.cli.groups import CommandGroup
-from meshkit_chaos.cli.histories import open_history, placed
-from meshkit_chaos.cli.notify_channels import ROUTES_OPTION, UNDELIVERED, entry_data, keep_records
+from meshkit_chaos.cli.histories import placed
+from meshkit_chaos.cli.notify_channels import ROUTES_OPTION, UNDELIVERED, entry_data
 from meshkit_chaos.cli.options import FORMAT, json_text
-from meshkit_chaos.cli.reading import labels_beside, read_document
+from meshkit_chaos.deliver.flush_outbox import keep_records
 from meshkit_chaos.errors import UsageError
+from meshkit_chaos.history.opening import open_history
+from meshkit_chaos.input_files import labels_beside, read_document
 from meshkit_chaos.judge.phrases import counted
+from meshkit_chaos.logs import logger
 
 if TYPE_CHECKING:
     from meshkit_chaos.deliver.outbox import How, OutboxRow
@@ -72,7 +75,7 @@ def status_command(history: str, artifacts: str | None, every: bool, form: str) 
         for line in _lines(shown):
             click.echo(line)
         delivered = sum(one.delivery.state == "delivered" for one in entries)
-        say(f"{delivered} delivered, {counted(len(shown), 'row')} shown, {wrong} overdue, uncertain or failed")
+        logger.info(f"{delivered} delivered, {counted(len(shown), 'row')} shown, {wrong} overdue, uncertain or failed")
     return UNDELIVERED if wrong else 0
 
 
@@ -126,7 +129,7 @@ def resolve_command(key: str, history: str, artifacts: str | None, how: How | No
         keep_records(opened, frozenset({key}))
     again = f"is outdated and will not be sent, because {later} has arrived" if later else "will be sent at the next flush"
     outcome = {"sent": "arrived", "again": again, "drop": "was dropped"}[how]
-    say(f"{key} {outcome}")
+    logger.info(f"{key} {outcome}")
     return 0
 
 
@@ -159,5 +162,5 @@ def lint_command(routes: Path, form: str) -> int:
             github_annotations(loaded.problems) if form == "github" else render_problems(loaded.problems, {str(routes): data})
         )
         click.echo(text, nl=False)
-    say(f"{routes}: {counted(len(loaded.problems), 'finding')}")
+    logger.info(f"{routes}: {counted(len(loaded.problems), 'finding')}")
     return USAGE if loaded.value is None else 0

@@ -8,11 +8,11 @@ from pathlib import Path
 
 import click
 
-from meshkit_chaos.cli.app import say
 from meshkit_chaos.cli.options import FORMAT, json_text
-from meshkit_chaos.cli.projects import PLACEHOLDER, repository_in
-from meshkit_chaos.cli.reading import ROUTES
 from meshkit_chaos.errors import UsageError
+from meshkit_chaos.history.current_project import PLACEHOLDER, repository_in
+from meshkit_chaos.input_files import ROUTES
+from meshkit_chaos.logs import logger
 
 
 @click.command("init", epilog="Example: meshkit-chaos notify init && meshkit-chaos notify preview")
@@ -39,5 +39,5 @@ def init_command(folder: Path, form: str) -> int:
     except OSError as error:
         raise UsageError(f"{place} cannot be written: {error.strerror}", hint="choose another directory") from error
     click.echo(json_text([str(place)]) if form == "json" else str(place))
-    say("next: configure your channels in this file; `meshkit-chaos notify preview RESULTS` shows what would be sent")
+    logger.info("next: configure your channels in this file; `meshkit-chaos notify preview RESULTS` shows what would be sent")
     return 0

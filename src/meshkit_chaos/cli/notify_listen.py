@@ -9,11 +9,12 @@ from typing import TYPE_CHECKING
 
 import click
 
-from meshkit_chaos.cli.app import say
-from meshkit_chaos.cli.notify_channels import ROUTES_OPTION, read_routes
+from meshkit_chaos.cli.notify_channels import ROUTES_OPTION
 from meshkit_chaos.cli.options import FORMAT
 from meshkit_chaos.clock import SystemClock
+from meshkit_chaos.deliver.routes_file import read_routes
 from meshkit_chaos.errors import UsageError
+from meshkit_chaos.logs import logger
 
 if TYPE_CHECKING:
     from meshkit_chaos.measure.loopback import Answer, Request
@@ -30,7 +31,7 @@ def listen_command(channel: str, routes: Path, address: Path | None, count: int 
 
     The receiver listens on a free loopback port. It rejects and reports messages with an invalid signature.
     """
-    from meshkit_chaos.deliver.channels.webhook.settings import Webhook  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.deliver.channels.webhook.sender import Webhook  # noqa: PLC0415  # start-up time
 
     ways = read_routes(routes)
     found = next((one for one in ways.routing.channels if one.id == channel), None)
@@ -51,7 +52,7 @@ def _listening(url: str, address: Path | None) -> None:
             address.write_text(f"{url}\n", encoding="utf-8")
         except OSError as error:
             raise UsageError(f"--address {address} cannot be written: {error.strerror}", hint="choose another file") from error
-    say(f"listening on {url}")
+    logger.info(f"listening on {url}")
 
 
 class _Receiver:
@@ -77,7 +78,9 @@ class _Receiver:
 
         header = request.headers.get(HEADER.lower(), "")
         if request.method != "POST" or not verified(self._secret, request.body, header, now_s=SystemClock().wall_ns() // 10**9):
-            say(f"rejected a {request.method} request: its signature is too old, or was not made with this channel's secret")
+            logger.warning(
+                f"rejected a {request.method} request: its signature is too old, or was not made with this channel's secret"
+            )
             return Answer.of({"error": "the signature is invalid"}, status=401)
         key = request.headers.get("idempotency-key", "")
         if key not in self._keys:

@@ -10,17 +10,18 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from meshkit_chaos.cli.app import say
-from meshkit_chaos.cli.gate_reading import decision_in
-from meshkit_chaos.cli.histories import open_history, placed
-from meshkit_chaos.cli.notify_channels import ROUTES_OPTION, RoutesFile, open_channel, read_routes
-from meshkit_chaos.cli.notify_deciding import DECISION, OVERRIDES_OPTION, by_decisions, by_results
-from meshkit_chaos.cli.notify_sending import known_invocation
+from meshkit_chaos.cli.histories import placed
+from meshkit_chaos.cli.notify_channels import DECISION, OVERRIDES_OPTION, ROUTES_OPTION
 from meshkit_chaos.cli.options import FORMAT, json_text
-from meshkit_chaos.cli.projects import this_project
+from meshkit_chaos.deliver.routes_file import RoutesFile, open_channel, read_routes
+from meshkit_chaos.deliver.triggers import by_decisions, by_results, known_invocation
 from meshkit_chaos.errors import CannotRun, HistoryProblem, UsageError
+from meshkit_chaos.gate.files import decision_in
+from meshkit_chaos.history.current_project import this_project
+from meshkit_chaos.history.opening import open_history
 from meshkit_chaos.history.project_areas import UnknownProject
 from meshkit_chaos.judge.phrases import counted
+from meshkit_chaos.logs import logger
 from meshkit_chaos.slo.codec import builtins
 
 if TYPE_CHECKING:
@@ -76,7 +77,7 @@ def preview_command(
         for answer in answers:
             click.echo("\n".join(_answer_lines(answer)))
     earlier = "; messages that were already queued or sent are not repeated (`notify status --all` lists them)"
-    say(f"{counted(len(decided.new), 'message')} would be sent{'' if decided.new else earlier}")
+    logger.info(f"{counted(len(decided.new), 'message')} would be sent{'' if decided.new else earlier}")
     return 0
 
 
@@ -85,7 +86,9 @@ def _history(location: str, artifacts: str | None, ways: RoutesFile) -> Iterator
     """The history as it is; an empty one that is gone afterwards where there is none."""
     with contextlib.ExitStack() as stack:
         try:
-            opened = stack.enter_context(open_history(location, artifacts=artifacts, project=this_project(ways)))
+            opened = stack.enter_context(
+                open_history(location, artifacts=artifacts, project=this_project(ways.routing.project))
+            )
         except HistoryProblem as problem:
             if not isinstance(problem, UnknownProject) and ("://" in location or Path(location).exists()):
                 raise

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -104,3 +105,31 @@ def duration(text: str, *, option: str) -> Duration:
         return Duration.parse(text)
     except ValueError as error:
         raise UsageError(f"{option}: {error}") from error
+
+
+BUILT = click.option(
+    "--built",
+    type=click.Path(path_type=Path),
+    help="Run the binaries that `meshkit-chaos native build` compiled. PATH is that command's --out directory. A binary whose "
+    "SHA-256 has changed since the build is rejected.",
+)
+
+
+SOURCE = click.option(
+    "--source",
+    type=click.Path(path_type=Path, exists=True, file_okay=False),
+    help="The git checkout of the system under test.  [default: the checkout that contains the scenario file]",
+)
+ENVIRONMENT_FILE = click.option(
+    "--env",
+    "environment",
+    type=click.Path(path_type=Path),
+    help="Use this environment file instead of the one named in the scenario file.",
+)
+OUT = partial(
+    click.option,
+    "--out",
+    type=click.Path(path_type=Path, file_okay=False),
+    show_default=True,
+    help="The directory for builds, runs and the result.",
+)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import dataclasses
-import os
 import shlex
 from pathlib import Path
 from typing import Final
@@ -11,12 +10,14 @@ from typing import Final
 import click
 
 from meshkit_chaos.cli.agent_commands import print_commands
-from meshkit_chaos.cli.app import USAGE, say
+from meshkit_chaos.cli.app import USAGE
 from meshkit_chaos.cli.groups import CommandGroup
 from meshkit_chaos.cli.options import FORMAT, json_text
 from meshkit_chaos.errors import DocumentError, Problem, UsageError
 from meshkit_chaos.judge.phrases import counted
-from meshkit_chaos.pipelines.settings import PLATFORMS, PipelineSettings, Platform, checked
+from meshkit_chaos.logs import logger
+from meshkit_chaos.pipelines.platforms.table import PLATFORMS
+from meshkit_chaos.pipelines.settings import PipelineSettings, checked
 
 FOUND, NOTHING_CHECKED = 1, 2
 _USUAL: Final = (
@@ -41,7 +42,7 @@ def pipelines_command() -> None:
 @pipelines_command.command(
     "init", epilog="Example: meshkit-chaos pipelines init github --env etcd-lab.yaml --shards 2 --tag smoke"
 )
-@click.argument("platform", type=click.Choice(PLATFORMS))
+@click.argument("platform", type=click.Choice(list(PLATFORMS)))
 @click.option(
     "--dir",
     "folder",
@@ -169,7 +170,7 @@ def pipelines_command() -> None:
     "steps that --native, --bisect and --compare add always execute them.",
 )
 @FORMAT
-def init_command(platform: Platform, folder: Path, force: bool, form: str, **given: object) -> int:
+def init_command(platform: str, folder: Path, force: bool, form: str, **given: object) -> int:
     """Generate the nightly, on-demand, release gate, pull request and recovery pipelines in a repository.
 
     The nightly pipeline also exports the dashboard, as the artifact chaos-dashboard.
@@ -181,15 +182,14 @@ def init_command(platform: Platform, folder: Path, force: bool, form: str, **giv
 
     If a file already exists and you do not pass --force, the command names the file, writes nothing and exits with code 4.
     """
-    from meshkit_chaos.cli.pipeline_notes import notes  # noqa: PLC0415  # only here
+    from meshkit_chaos.pipelines.setup.notes import notes  # noqa: PLC0415  # only here
     from meshkit_chaos.pipelines.writing import definitions  # noqa: PLC0415  # templates are only needed here
 
-    if given["pages"] and platform != "github":
-        raise UsageError(
-            "--pages is for GitHub only", hint="on Azure, the dashboard is published as the artifact chaos-dashboard"
-        )
-    if platform == "azure" and len(given["runs_on"]) > 1:  # type: ignore[arg-type]  # click made a tuple
-        raise UsageError("--runs-on was given more than once", hint="an Azure job runs in a single pool")
+    ci = PLATFORMS[platform]
+    if given["pages"] and ci.no_pages_hint:
+        raise UsageError(f"--pages is not supported on {ci.title}", hint=ci.no_pages_hint)
+    if len(given["runs_on"]) > 1 and ci.single_runner_hint:  # type: ignore[arg-type]  # click made a tuple
+        raise UsageError("--runs-on was given more than once", hint=ci.single_runner_hint)
     settings = _settings(platform, folder, given)
     texts = definitions(platform, settings)
     taken = [str(folder / name) for name in texts if (folder / name).exists() or (folder / name).is_symlink()]
@@ -200,15 +200,15 @@ def init_command(platform: Platform, folder: Path, force: bool, form: str, **giv
     written = [str(folder / name) for name in texts]
     click.echo(json_text(written) if form == "json" else "\n".join(written))
     for note in notes(platform, settings, folder):
-        say(f"note: {note}")
-    say("next: commit these files, and run `meshkit-chaos pipelines check` after every edit")
+        logger.warning(f"note: {note}")
+    logger.info("next: commit these files, and run `meshkit-chaos pipelines check` after every edit")
     return 0
 
 
-def _settings(platform: Platform, folder: Path, given: dict[str, object]) -> PipelineSettings:
+def _settings(platform: str, folder: Path, given: dict[str, object]) -> PipelineSettings:
     """The settings of a command line, and that line itself, so that the files can be written again."""
-    from meshkit_chaos.cli.pipeline_clusters import settings_of_matrix  # noqa: PLC0415  # only here
-    from meshkit_chaos.cli.pipeline_secrets import secrets_of_routes, secrets_of_runs  # noqa: PLC0415  # only here
+    from meshkit_chaos.pipelines.setup.clusters import settings_of_matrix  # noqa: PLC0415  # only here
+    from meshkit_chaos.pipelines.setup.secrets import secrets_of_routes, secrets_of_runs  # noqa: PLC0415  # only here
 
     words = ["meshkit-chaos", "pipelines", "init", platform]
     for parameter in init_command.params:
@@ -258,9 +258,10 @@ def check_command(paths: tuple[Path, ...], form: str) -> int:
     Exits with code 0 if nothing was found, 1 if there are findings, 2 if no file calls meshkit-chaos, and 4 if a file cannot be
     read.
     """
-    from meshkit_chaos.pipelines.definition import Definition, read_definition  # noqa: PLC0415  # only here
+    from meshkit_chaos.pipelines.definition import Definition  # noqa: PLC0415  # only here
     from meshkit_chaos.pipelines.false_greens import false_greens, runs_chaos  # noqa: PLC0415  # only here
     from meshkit_chaos.pipelines.job_roles import linked  # noqa: PLC0415  # only here
+    from meshkit_chaos.pipelines.parsing import read_definition  # noqa: PLC0415  # only here
     from meshkit_chaos.scenario.render import github_annotations, render_problems  # noqa: PLC0415  # only here
 
     read: list[Definition] = []
@@ -286,13 +287,15 @@ def check_command(paths: tuple[Path, ...], form: str) -> int:
             print_commands(github_annotations(problems))
         case _:
             click.echo(render_problems(problems, sources), nl=False)
-    say(f"{counted(len(sources), 'file')} read, {used} calling meshkit-chaos; {counted(len(problems), 'problem')} found")
+    logger.info(
+        f"{counted(len(sources), 'file')} read, {used} calling meshkit-chaos; {counted(len(problems), 'problem')} found"
+    )
     if unreadable:
         return USAGE
     if problems:
         return FOUND
     if not used:
-        say("nothing was checked, because no file calls meshkit-chaos")
+        logger.warning("nothing was checked, because no file calls meshkit-chaos")
         return NOTHING_CHECKED
     return 0
 
@@ -317,8 +320,8 @@ def _bytes(path: Path) -> bytes:
 
 @pipelines_command.command("publish", epilog="Example: meshkit-chaos pipelines publish chaos-results --to github")
 @click.argument("out", type=click.Path(path_type=Path))
-@click.option("--to", type=click.Choice(PLATFORMS), required=True, help="The CI platform on which this command runs.")
-def publish_command(out: Path, to: Platform) -> int:
+@click.option("--to", type=click.Choice(list(PLATFORMS)), required=True, help="The CI platform on which this command runs.")
+def publish_command(out: Path, to: str) -> int:
     """Publish the verdict of the results directory OUT as CI annotations and on the job's summary page.
 
     The reports are regenerated from the journals, so a run that was killed is shown too. A log that contains a secret is
@@ -327,24 +330,17 @@ def publish_command(out: Path, to: Platform) -> int:
     Like `report`, the command exits with code 0 only if every scenario passed.
     """
     from meshkit_chaos.campaign.results import read_results  # noqa: PLC0415  # only here
-    from meshkit_chaos.cli.leaked_secrets import withhold  # noqa: PLC0415  # only here
-    from meshkit_chaos.cli.outcome import write_documents  # noqa: PLC0415  # only here
+    from meshkit_chaos.execution.reports import write_documents  # noqa: PLC0415  # only here
     from meshkit_chaos.judge.exit_code import exit_code  # noqa: PLC0415  # only here
-    from meshkit_chaos.pipelines.announcing import announcements, summary_upload  # noqa: PLC0415  # only here
+    from meshkit_chaos.pipelines.announcing import announcements  # noqa: PLC0415  # only here
+    from meshkit_chaos.pipelines.leaked_secrets import withhold  # noqa: PLC0415  # only here
 
     results = read_results(out)
     for sentence in withhold(out, results):
-        say(sentence)
+        logger.warning(sentence)
     write_documents(out, results, recover=f"meshkit-chaos recover {out}")
     print_commands(announcements(results.verdict, to=to))
-    summary = out / "summary.md"
-    if to == "azure":
-        print_commands(summary_upload(str(summary.resolve())))
-    elif page := os.environ.get("GITHUB_STEP_SUMMARY"):
-        with Path(page).open("ab") as file:
-            file.write(summary.read_bytes())
-    else:
-        say("GITHUB_STEP_SUMMARY is not set, so no summary page was written")
+    print_commands(PLATFORMS[to].publish_summary(out / "summary.md"))
     return exit_code(results.verdict)
 
 
@@ -355,7 +351,7 @@ def publish_command(out: Path, to: Platform) -> int:
 @click.option(
     "--from",
     "platform",
-    type=click.Choice(PLATFORMS),
+    type=click.Choice(list(PLATFORMS)),
     default="github",
     show_default=True,
     help="The CI platform whose API returned the list of approvals.",
@@ -375,27 +371,12 @@ def publish_command(out: Path, to: Platform) -> int:
     help="The person who requested the approval, who cannot also be the approver. Repeat it for each requester, and on Azure "
     "for each of their names and ids.",
 )
-def approver_command(file: Path, platform: Platform, environment: str, authors: tuple[str, ...]) -> int:
+def approver_command(file: Path, platform: str, environment: str, authors: tuple[str, ...]) -> int:
     """Print who approved a protected environment, given GitHub's or Azure's list of approvals for a pipeline run.
 
     Exits with code 2 if there is no approval, if the request was rejected, or if only the author approved it.
     """
-    from meshkit_chaos.pipelines.approvals import approver, azure_approver  # noqa: PLC0415  # only here
-
-    if platform == "azure":
-        if environment:
-            raise UsageError(
-                "--environment is not supported for Azure, whose approvals do not name an environment",
-                hint="remove --environment",
-            )
-        click.echo(azure_approver(_bytes(file), authors=authors))
-        return 0
-    if not environment:
-        raise UsageError(
-            "--environment is missing",
-            hint="pass the name of the GitHub deployment environment whose approval should count",
-        )
-    click.echo(approver(_bytes(file), environment=environment, authors=authors))
+    click.echo(PLATFORMS[platform].approver(_bytes(file), environment=environment, authors=authors))
     return 0
 
 

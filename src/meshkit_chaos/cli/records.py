@@ -1,20 +1,20 @@
-"""``judge``, ``report`` and ``recover``: what can be done with runs that are already recorded."""
+"""``judge`` and ``report``: what can be done with runs that are already recorded."""
 
 from __future__ import annotations
 
 from pathlib import Path
-from typing import Final
 
 import click
 
-from meshkit_chaos.campaign.campaign import VERDICT, write_derived, write_verdict
+from meshkit_chaos.campaign.campaign import write_verdict
 from meshkit_chaos.campaign.log import LOG
-from meshkit_chaos.campaign.results import Results, read_results
-from meshkit_chaos.cli.app import runs_in, say
+from meshkit_chaos.campaign.results import read_results
 from meshkit_chaos.cli.options import FORMAT
-from meshkit_chaos.cli.outcome import show, write_documents
-from meshkit_chaos.cli.reading import load_alone
+from meshkit_chaos.cli.outcome import show
 from meshkit_chaos.errors import UsageError
+from meshkit_chaos.execution.reports import ReportedResults, report_results, rewrite_verdicts
+from meshkit_chaos.exit_status import note_results_directory
+from meshkit_chaos.input_files import load_alone
 from meshkit_chaos.journal.reading import read_record
 from meshkit_chaos.judge.exit_code import exit_code
 from meshkit_chaos.judge.judge import judge
@@ -22,9 +22,6 @@ from meshkit_chaos.judge.verdict import Verdict
 from meshkit_chaos.report.jsondoc import verdict_json
 from meshkit_chaos.scenario.model import ScenarioFile
 
-_NOTHING: Final = (
-    "no persistent environment needs recovery; to recover a run that deployed its own environment, pass its results directory"
-)
 _PLACE = click.argument("place", metavar="RUN", type=click.Path(path_type=Path))
 
 
@@ -45,12 +42,12 @@ def judge_command(place: Path, file: Path | None, form: str) -> int:
     With --file, the thresholds come from that file. The result is then marked as a what-if, and is not stored.
     """
     changed = load_alone(file) if file else None
-    runs_in(place)
+    note_results_directory(place)
     if (place / LOG).is_file():
         results = read_results(place, what_if=changed)
         if not results.verdict.what_if:
-            _write_again(place, results)
-        return show(results, [], form=form, recover=f"meshkit-chaos recover {place}")
+            rewrite_verdicts(place, results)
+        return show(ReportedResults(out=place, results=results), form=form)
     return _judge_run(place, changed, form)
 
 
@@ -81,23 +78,10 @@ def _told(verdict: Verdict) -> str:
     return "\n".join(lines)
 
 
-def _write_again(place: Path, results: Results) -> None:
-    """Every run's verdict, and the joined one, as they were first written."""
-    for folder, verdict, record in zip(results.folders, results.verdict.runs, results.records, strict=True):
-        if record is not None:
-            write_verdict(folder, verdict)
-    try:
-        write_derived(place / VERDICT, verdict_json(results.verdict))
-    except OSError as error:
-        say(f"{place / VERDICT} could not be written: {error.strerror}")
-
-
 @click.command("report", epilog="Example: meshkit-chaos report chaos-results/20260101-020000")
 @click.argument("place", metavar="OUT", type=click.Path(path_type=Path))
 @FORMAT
 def report_command(place: Path, form: str) -> int:
     """Regenerate the reports in a results directory from its records: verdict.json, junit.xml, summary.md and report.html."""
-    runs_in(place)
-    results = read_results(place)
-    recover = f"meshkit-chaos recover {place}"
-    return show(results, write_documents(place, results, recover=recover), form=form, recover=recover)
+    note_results_directory(place)
+    return show(report_results(place), form=form)

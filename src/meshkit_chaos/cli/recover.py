@@ -2,70 +2,22 @@
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import Iterator
-from contextlib import ExitStack
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
 import click
 
-from meshkit_chaos.campaign.campaign import RUNS
-from meshkit_chaos.campaign.log import LOG, InvocationStarted, read_log
-from meshkit_chaos.campaign.results import left_dirty
-from meshkit_chaos.cli.app import say
 from meshkit_chaos.cli.histories import HISTORY
 from meshkit_chaos.cli.options import ALLOW, FORMAT, VARS, duration, json_text, pairs
-from meshkit_chaos.cli.reading import load_environment_alone
-from meshkit_chaos.cli.standing_place import attach, waited
-from meshkit_chaos.clock import SystemClock, boot_id
-from meshkit_chaos.environments.registry import environment_folder, registered
-from meshkit_chaos.environments.state import STATE, OpenRun, Quarantine, note_open_run, open_run, owned_state, quarantined
 from meshkit_chaos.errors import (
-    CannotRun,
-    ChaosError,
-    EnvironmentBusy,
     EnvironmentDirty,
-    HistoryProblem,
-    JournalDamaged,
-    UsageError,
 )
-from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.record import fault_windows
-from meshkit_chaos.journal.store import JOURNAL
-from meshkit_chaos.judge.surroundings import environment_of
-from meshkit_chaos.run.recordless import accept, look_without_record
-from meshkit_chaos.run.recovery import Undoer, Undone, holds, read_facts, settled, undo_run
-from meshkit_chaos.run.undoing import ANOTHER_BUILD
-from meshkit_chaos.scenario.environment import EnvironmentDescription
-from meshkit_chaos.scenario.kinds.table import is_deployed, kind_of
-from meshkit_chaos.slo import Duration
+from meshkit_chaos.execution.recovery import Means, recover
+from meshkit_chaos.input_files import load_environment_alone
 
-_AT_WORK: Final = "the run is still in progress, or its watchdog is rolling it back"
 _NOTHING: Final = (
     "no persistent environment needs recovery; to recover a run that deployed its own environment, pass its results directory"
 )
-
-
-@dataclass(frozen=True, kw_only=True)
-class Means:
-    """What the operator gave: whether commands are allowed, the environment as its document says, its variables."""
-
-    allow: bool
-    described: EnvironmentDescription | None
-    given: dict[str, str]
-    accept: bool
-
-
-@dataclass(frozen=True, kw_only=True)
-class RecoveredRun:
-    """``left``: why it is not recovered, in words. ``seen``: whether that was seen of the mesh, and not only refused."""
-
-    run: Path
-    said: str
-    left: tuple[str, ...] = ()
-    seen: bool = False
 
 
 @click.command("recover", epilog="Example: meshkit-chaos recover chaos-results/20260101-020000")
@@ -119,17 +71,8 @@ def recover_command(
     if document is None and target is not None and target.endswith((".yaml", ".yml")) and Path(target).is_file():
         document, target = Path(target), None
     described = load_environment_alone(document) if document is not None else None
-    if target is None and described is not None:
-        targets = _described(described)
-        if is_deployed(described):
-            described = None  # how its members are started is known where it was deployed
-    else:
-        targets = _targets(target)
     means = Means(allow=allow, described=described, given=pairs(given, option="--var"), accept=accepts)
-    told = [
-        _under_lease(run, environment, means, history=history, name=lease_name, wait=waiting) for run, environment in targets
-    ]
-    told += [_torn_down(run) for run in _dirty_runs(target) if run not in {recovered for recovered, _ in targets}]
+    told = recover(target, means, history=history, lease=lease_name, wait=waiting)
     if form == "json":
         click.echo(json_text([{"run": str(one.run), "left": list(one.left), "said": one.said} for one in told]))
     else:
@@ -138,205 +81,3 @@ def recover_command(
         if not told:
             click.echo(_NOTHING if target is None and document is None else "nothing to recover")
     return EnvironmentDirty.exit_code if any(one.left for one in told) else 0
-
-
-def _dirty_runs(target: str | None) -> tuple[Path, ...]:
-    """Those of an invocation that ended dirty, also where nothing is left to be undone."""
-    return left_dirty(Path(target)) if target is not None and (Path(target) / LOG).is_file() else ()
-
-
-def _torn_down(run: Path) -> RecoveredRun:
-    """What there was, for whoever was sent here by an exit code."""
-    reason = environment_of(read_facts(run))[1]
-    said = (
-        f"nothing to roll back, because the environment was torn down or no longer exists. The original problem was: {reason}"
-    )
-    return RecoveredRun(run=run, said=said)
-
-
-def _under_lease(
-    run: Path, environment: Path | None, means: Means, *, history: str, name: str | None, wait: Duration
-) -> RecoveredRun:
-    """Hold whatever lease the run had or its environment demands: a fault that another machine's run holds is not ours.
-
-    What the lease says of the mesh is as true afterwards as what was seen: the next machine goes by it.
-    """
-    from meshkit_chaos.cli.leasing import holding  # noqa: PLC0415  # only whoever holds a lease pays for a database
-
-    demanded = means.described.lease if means.described is not None else ""
-    try:
-        with ExitStack() as held:
-            leases = [
-                held.enter_context(holding(history, lease, wait=wait, recovers=True))
-                for lease in sorted({name or "", demanded, *_leases_of(run, environment)} - {""})
-            ]
-            told = _recover(run, environment, means, wait=wait, broken=any(lease.was for lease in leases))
-            for lease in leases:
-                lease.dirty = "; ".join(told.left) if told.seen else lease.was if told.left else ""
-            return told
-    except EnvironmentBusy as error:
-        return RecoveredRun(run=run, left=(error.message,), said=f"cannot recover: {error.message}; {error.hint}")
-    except HistoryProblem as error:
-        alone = (
-            "if nothing else is using the environment, pass another --history, and recover again when this history is available"
-        )
-        return RecoveredRun(
-            run=run, left=(error.message,), said=f"cannot recover without the environment's lease: {error.message}; {alone}"
-        )
-
-
-def _leases_of(run: Path, environment: Path | None) -> Iterator[str]:
-    """By the environment's registration, the run's record and its invocation's log; what cannot be read names none."""
-    try:
-        state = owned_state(environment) if environment is not None else None
-        if state is not None:
-            yield state.description.lease
-        started = read_facts(run).started if (run / JOURNAL).is_file() else None
-        if started is not None:
-            yield started.plan.environment.lease
-        invocation = run.absolute().parents[2]
-        lines = read_log(invocation) if (invocation / LOG).is_file() else ()
-        yield next((line.lease for line in lines if isinstance(line, InvocationStarted)), "")
-    except ChaosError:
-        return
-
-
-def _recover(run: Path, environment: Path | None, means: Means, *, wait: Duration, broken: bool) -> RecoveredRun:
-    def once() -> Undone:
-        try:
-            return _undone(run, environment, means, broken=broken)
-        except BlockingIOError:  # whoever writes its journal may hold nothing else: the environment's state can be gone
-            raise EnvironmentBusy(_AT_WORK, hint="wait for it with --wait") from None
-
-    try:
-        undone = waited(once, wait)
-    except EnvironmentBusy:
-        return RecoveredRun(run=run, left=("the run is still in progress",), said=_AT_WORK)
-    except ChaosError as error:
-        return RecoveredRun(run=run, left=(error.message,), said=f"cannot recover: {error.message} {error.hint}".rstrip())
-    if undone.left:
-        anew = (
-            "; if the new build was deployed on purpose, add --accept"
-            if any(one.endswith(ANOTHER_BUILD) for one in undone.left)
-            else ""
-        )
-        return RecoveredRun(run=run, left=undone.left, said=f"still wrong: {'; '.join(undone.left)}{anew}", seen=True)
-    return RecoveredRun(run=run, said="rolled back; the environment is clean" if undone.acted else "nothing to roll back")
-
-
-def _undone(run: Path, environment: Path | None, means: Means, *, broken: bool) -> Undone:
-    if means.described is not None:
-        _register_anew(means.described, environment, means)
-    if environment is not None and not _is_there(run, environment):
-        if means.accept:
-            return asyncio.run(accept(environment))
-        broken = broken or bool(_notes(environment))
-        return asyncio.run(look_without_record(environment, run, broken=broken))
-    _register_from_record(run, means)
-    undone = asyncio.run(undo_run(run, SystemClock(), Undoer(writer="recover", reason="the recover command was run")))
-    if undone.left and means.accept and (started := read_facts(run).started) is not None and not started.deployed:
-        return asyncio.run(accept(environment_folder(started.environment_id)))
-    return undone
-
-
-def _register_anew(described: EnvironmentDescription, environment: Path | None, means: Means) -> None:
-    """With better levers or other addresses than were known; what is to be undone there stays noted."""
-    name = environment.name if environment is not None else described.name
-    attach(described, means.given, environment_id=name, allow=means.allow, wait=Duration(0), dirty=True)
-
-
-def _register_from_record(run: Path, means: Means) -> None:
-    """Where the state folder of an attached mesh is gone, its record knows how it is reached; its commands need permission."""
-    record = read_facts(run)
-    started = record.started
-    if started is None or started.deployed or settled(record) or not fault_windows(record):
-        return
-    folder = environment_folder(started.environment_id)
-    if (folder / STATE).exists():
-        return
-    described = started.plan.environment
-    if is_deployed(described):
-        hit = ", ".join(sorted({name for window in fault_windows(record) for name in window.members}))
-        left = _pids(record.last(ev.FingerprintTaken))
-        raise EnvironmentDirty(
-            f"the saved state of environment {started.environment_id} is missing, so the members that the faults affected "
-            f"({hit}) cannot be restarted or resumed",
-            hint=f"stop the environment's remaining processes ({left}), then start the environment again with `meshkit-chaos "
-            "env up`",
-        )
-    if not Path(described.path).parent.is_dir():
-        raise CannotRun(
-            f"environment {started.environment_id} is not registered here, and its file is not at {described.path}",
-            hint="pass the current environment file with --env FILE",
-        )
-    say(f"environment {started.environment_id} is not registered here; registering it from the run's journal")
-    attach(described, means.given, environment_id=started.environment_id, allow=means.allow, wait=Duration(0), dirty=True)
-    note_open_run(folder, OpenRun(run=str(run.absolute()), id=started.run))
-
-
-def _pids(taken: tuple[ev.Entry, ev.FingerprintTaken] | None) -> str:
-    """The processes that members were, as far as the record knows them."""
-    members = taken[1].members if taken is not None else {}
-    return ", ".join(f"{name}: pid {state.identity.partition('@')[0]}" for name, state in members.items() if state.identity)
-
-
-def _is_there(run: Path, environment: Path) -> bool:
-    """Whether the record is where the environment's note says: not moved, with another run's in its place meanwhile."""
-    if not (run / JOURNAL).is_file():
-        return False
-    started = read_facts(run).started
-    return started is None or holds(environment, run, started.run)
-
-
-def _targets(target: str | None) -> list[tuple[Path, Path | None]]:
-    """Runs to undo, with the folder of the environment where that is how they were found."""
-    if target is None:
-        return [found for name in registered() for found in _run_of(name)]
-    place = Path(target)
-    if (place / JOURNAL).is_file():
-        return [(place, None)]
-    if (place / LOG).is_file() or (place / RUNS).is_dir():
-        return [(run, None) for run in runs_to_recover(place)]
-    if environment_folder(target).is_dir():
-        return _run_of(target)
-    raise UsageError(
-        f"{target} is not a run, an invocation or an environment", hint="`meshkit-chaos env status` lists the environments"
-    )
-
-
-def _described(environment: EnvironmentDescription) -> list[tuple[Path, Path | None]]:
-    """What is to be undone there by what is known here; a mesh that others run is looked at also where nothing is known."""
-    folder = environment_folder(environment.name)
-    return _run_of(environment.name) or ([] if is_deployed(environment) else [(folder, folder)])
-
-
-def _run_of(environment_id: str) -> list[tuple[Path, Path | None]]:
-    """The run that left an environment open or dirty; where that is not known, the environment's own folder, which is none."""
-    folder = environment_folder(environment_id)
-    notes = _notes(folder)
-    if not notes:
-        return []
-    named = next((note.run for note in notes if note.run), "")
-    return [(Path(named) if named else folder, folder)]
-
-
-def _notes(folder: Path) -> list[Quarantine | OpenRun]:
-    return [note for note in (quarantined(folder), open_run(folder)) if note is not None]
-
-
-def runs_to_recover(out: Path) -> list[Path]:
-    """The runs of an invocation whose records do not say that all is undone."""
-    found = []
-    for journal in sorted((out / RUNS).glob(f"*/*/{JOURNAL}")):
-        try:
-            record = read_facts(journal.parent)
-        except JournalDamaged:
-            continue
-        if record.started is not None and _can_be_undone(record.started) and not settled(record):
-            found.append(journal.parent)
-    return found
-
-
-def _can_be_undone(started: ev.RunStarted) -> bool:
-    """Processes of another boot are gone; containers and members elsewhere are not."""
-    return started.boot == boot_id() or kind_of(started.plan.environment).outlives_boots

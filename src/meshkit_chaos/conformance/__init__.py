@@ -10,6 +10,7 @@ A ``Case`` says how to come by the environment, and which fault is tried on it. 
 """
 
 from meshkit_chaos.conformance.case import Broken, Case, Check, undo_elsewhere
+from meshkit_chaos.conformance.deployment import deploying
 from meshkit_chaos.conformance.rules import checks, hold
 
-__all__ = ["Broken", "Case", "Check", "checks", "hold", "undo_elsewhere"]
+__all__ = ["Broken", "Case", "Check", "checks", "deploying", "hold", "undo_elsewhere"]

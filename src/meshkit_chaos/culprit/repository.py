@@ -17,7 +17,7 @@ from typing import Final
 
 from meshkit_chaos.culprit.commits import Commit, CommitRange
 from meshkit_chaos.errors import CannotRun, UsageError
-from meshkit_chaos.history.git_command import what_to_do, without_password
+from meshkit_chaos.git import GitUnavailable, call_git, what_to_do, without_password
 from meshkit_chaos.report.escape import clipped, one_line
 
 MOST_COMMITS: Final = 5000
@@ -163,14 +163,11 @@ def _git(
     folder: Path, arguments: Sequence[str], variables: Mapping[str, str] | None = None
 ) -> subprocess.CompletedProcess[bytes]:
     inherited = {name: value for name, value in os.environ.items() if name not in _OF_ANOTHER_COMMAND}
-    command = ["git", "-C", str(folder), "-c", f"core.hooksPath={os.devnull}", "--literal-pathspecs", *arguments]
-    environment = {**inherited, "LC_ALL": "C", "GIT_TERMINAL_PROMPT": "0", **(variables or {})}
+    command = ["-c", f"core.hooksPath={os.devnull}", "--literal-pathspecs", *arguments]
     try:
-        return subprocess.run(command, env=environment, input=b"", capture_output=True, timeout=_LONGEST_S, check=False)
-    except FileNotFoundError as error:
-        raise CannotRun("git is not installed", hint="install git, which is needed to check out commits") from error
-    except subprocess.TimeoutExpired as error:
-        raise CannotRun(f"git {arguments[0]} took longer than {_LONGEST_S} s in {folder}") from error
+        return call_git(command, directory=folder, timeout_s=_LONGEST_S, environment={**inherited, **(variables or {})})
+    except GitUnavailable as error:
+        raise CannotRun(str(error), hint="a working git is needed to check out commits") from error
 
 
 def _complaint(ended: subprocess.CompletedProcess[bytes]) -> str:

@@ -19,7 +19,6 @@ import re
 import ssl
 from collections.abc import Collection, Coroutine, Mapping
 from dataclasses import dataclass, field
-from email.utils import parsedate_to_datetime
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
@@ -28,12 +27,13 @@ from msgspec import Struct
 
 from meshkit_chaos.clock import Clock
 from meshkit_chaos.deliver.action import Again, Refused, Unsure
-from meshkit_chaos.deliver.channels.channel import ServerReach
+from meshkit_chaos.deliver.channels.reach import ServerReach
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.measure.access import SourceSecrets
 from meshkit_chaos.measure.proxies import HINT as PROXY_HINT
 from meshkit_chaos.measure.proxies import Passage, outgoing_client
 from meshkit_chaos.network.clients import tls_context
+from meshkit_chaos.retry_after import retry_after_seconds
 from meshkit_chaos.slo import Duration
 
 LARGEST_ANSWER: Final = 4 * 2**20
@@ -191,21 +191,11 @@ class HttpExchange:
 
     def wait(self, reply: Reply) -> Duration | None:
         """How long the answer asks to wait: ``Retry-After`` in seconds or as a date, or GitHub's limit that is used up."""
-        told = reply.headers.get("retry-after", "").strip()
-        if re.fullmatch(r"[0-9]{1,9}", told):
-            return Duration.of_seconds(min(int(told), _LONGEST_WAIT_S))
-        if told:
-            try:
-                return self._until(parsedate_to_datetime(told).timestamp())
-            except (ValueError, TypeError, OverflowError):
-                return None
-        reset = reply.headers.get("x-ratelimit-reset", "")
-        if reply.headers.get("x-ratelimit-remaining") == "0" and re.fullmatch(r"[0-9]{1,12}", reset):
-            return self._until(float(reset))
-        return None
-
-    def _until(self, instant: float) -> Duration:
-        return Duration.of_seconds(min(max(0.0, instant - self.clock.wall_ns() / 10**9), _LONGEST_WAIT_S))
+        header, reset = reply.headers.get("retry-after", "").strip(), reply.headers.get("x-ratelimit-reset", "")
+        seconds = retry_after_seconds(header, self.clock)
+        if not header and reply.headers.get("x-ratelimit-remaining") == "0" and re.fullmatch(r"[0-9]{1,12}", reset):
+            seconds = max(0.0, float(reset) - self.clock.wall_ns() / 10**9)
+        return None if seconds is None else Duration.of_seconds(min(seconds, _LONGEST_WAIT_S))
 
     def said(self, reply: Reply) -> str:
         """An error's own words, where the body is of a form that servers use."""

@@ -9,14 +9,17 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Iterator
 from dataclasses import replace
-from typing import Final, TypeVar
+from typing import Annotated, Any, Final, TypeVar
 
+from meshkit_chaos.deliver.channels.table import ChannelText, channel_grammar
 from meshkit_chaos.deliver.grammar import LinksText, NotifyText, RouteText, RulesText
 from meshkit_chaos.deliver.lint import lint_labels, lint_routing
-from meshkit_chaos.deliver.settings import Links, NotifyRules, Route, Routing
+from meshkit_chaos.deliver.rules import NotifyRules
+from meshkit_chaos.deliver.settings import Links, Route, Routing
 from meshkit_chaos.errors import Problem
 from meshkit_chaos.scenario.admission import Loaded, admitted, loaded, without_echoes
 from meshkit_chaos.scenario.findings import At, Findings
+from meshkit_chaos.scenario.grammar_marks import Field
 from meshkit_chaos.scenario.lint_names import Labels
 from meshkit_chaos.scenario.yaml_positions import Node, compose
 
@@ -29,8 +32,9 @@ def load_routing(data: bytes, *, path: str, labels: Labels | None = None) -> Loa
     composed = compose(data, path=path)
     if composed.root is None:
         return loaded(None, composed.problems)
-    text, problems = admitted(NotifyText, composed.root.data, root=composed.root, path=path)
     findings = Findings(path, composed.root)
+    grammar = _grammar(composed.root.data, At(findings, ()))
+    text, problems = admitted(grammar, composed.root.data, root=composed.root, path=path) if grammar else (None, [])
     value = None
     if text is not None:
         value = _routing(text, path=path, digest=hashlib.sha256(data).hexdigest())
@@ -38,6 +42,19 @@ def load_routing(data: bytes, *, path: str, labels: Labels | None = None) -> Loa
         lint_labels(value, labels or Labels(), at=At(findings, ()))
     told = (_unquoted(problem, composed.root) for problem in problems)
     return loaded(value, without_echoes(composed, (*told, *findings.problems)))
+
+
+def _grammar(data: object, at: At) -> type[NotifyText] | None:
+    """Return the file's grammar, with the plug-in channels that the file uses; None if one of them cannot be loaded."""
+    channel: Any = channel_grammar(data.get("channels") if isinstance(data, dict) else None, at=at.below("channels"))
+    if channel is None:
+        return None
+    if channel is ChannelText:
+        return NotifyText
+    annotations = {"channels": Annotated[list[channel], Field(min_length=1)]}
+    return type(
+        "PluginNotifyText", (NotifyText,), {"__annotations__": annotations, "channels": NotifyText.model_fields["channels"]}
+    )
 
 
 def _unquoted(problem: Problem, root: Node) -> Problem:

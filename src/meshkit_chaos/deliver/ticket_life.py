@@ -15,7 +15,7 @@ from msgspec import Struct
 
 from meshkit_chaos.clock import minute
 from meshkit_chaos.deliver.action import Ticket
-from meshkit_chaos.deliver.settings import NotifyRules
+from meshkit_chaos.deliver.rules import NotifyRules
 
 Doing = Literal["open", "comment", "reopen", "close", "leave"]
 WAIVER: str = "the gate stays closed unless an override accepts the failure"

@@ -28,9 +28,9 @@ from meshkit_chaos.deliver.action import (
     Ticket,
     Unsure,
 )
-from meshkit_chaos.deliver.channels.owners import Owner
+from meshkit_chaos.deliver.owner import Owner
+from meshkit_chaos.deliver.rules import NotifyRules
 from meshkit_chaos.deliver.sending import Rate, Rendered, WhenUnsure
-from meshkit_chaos.deliver.settings import NotifyRules
 from meshkit_chaos.deliver.ticket_life import Shown, TicketStep, next_step
 from meshkit_chaos.deliver.ticket_text import (
     Owned,

@@ -40,11 +40,11 @@ def memfd_create(name: str) -> int:
     return _call("memfd_create", name.encode(), _MFD_CLOEXEC)
 
 
-def die_with_parent(parent: int) -> None:
-    """Have this process killed as soon as its parent ends, or now if that has happened already."""
-    _call("prctl", _PR_SET_PDEATHSIG, int(signal.SIGKILL), 0, 0, 0)
+def die_with_parent(parent: int, number: signal.Signals = signal.SIGKILL) -> None:
+    """Have this process get the signal as soon as its parent ends, or now if that has happened already."""
+    _call("prctl", _PR_SET_PDEATHSIG, int(number), 0, 0, 0)
     if os.getppid() != parent:
-        os.kill(os.getpid(), signal.SIGKILL)
+        os.kill(os.getpid(), number)
 
 
 def _call(name: str, *arguments: int | bytes | None) -> int:

@@ -7,10 +7,13 @@ from __future__ import annotations
 
 import difflib
 import re
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from functools import cache
 from types import MappingProxyType
 from typing import Final
 
+from meshkit_chaos.entry_points import is_installed, load_plugin
+from meshkit_chaos.errors import PluginError
 from meshkit_chaos.faults.certificates import CERTIFICATE_FAULTS
 from meshkit_chaos.faults.clocks import CLOCK_FAULTS
 from meshkit_chaos.faults.fault import Fault
@@ -19,13 +22,54 @@ from meshkit_chaos.faults.network import NETWORK_FAULTS
 from meshkit_chaos.faults.pressure import PRESSURE_FAULTS
 from meshkit_chaos.faults.processes import PROCESS_FAULTS
 
-CATALOGUE: Final[Mapping[str, Fault]] = MappingProxyType(
+BUILT_IN_FAULTS: Final[Mapping[str, Fault]] = MappingProxyType(
     {
         fault.kind: fault
         for several in (PROCESS_FAULTS, NETWORK_FAULTS, PRESSURE_FAULTS, CLOCK_FAULTS, CERTIFICATE_FAULTS, NAMED_FAULTS)
         for fault in several
     }
 )
+
+
+class _Catalogue(Mapping[str, Fault]):
+    """Faults by kind. A lookup also finds a working plug-in. Iteration yields only the built-in faults."""
+
+    def __getitem__(self, kind: str) -> Fault:
+        fault = BUILT_IN_FAULTS.get(kind) or _plugin_fault(kind)
+        if not isinstance(fault, Fault):
+            raise KeyError(kind)
+        return fault
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(BUILT_IN_FAULTS)
+
+    def __len__(self) -> int:
+        return len(BUILT_IN_FAULTS)
+
+
+CATALOGUE: Final[Mapping[str, Fault]] = _Catalogue()
+
+
+def plugin_error(kind: str) -> PluginError | None:
+    """Return the error of the plug-in that provides this fault, if one is installed and cannot be loaded."""
+    found = None if kind in BUILT_IN_FAULTS else _plugin_fault(kind)
+    return found if isinstance(found, PluginError) else None
+
+
+@cache
+def _plugin_fault(kind: str) -> Fault | PluginError | None:
+    def check(fault: object) -> Fault:
+        if not isinstance(fault, Fault):
+            raise TypeError(f"expected a meshkit_chaos.faults.Fault, got {type(fault).__name__}")
+        if fault.kind != kind:
+            raise ValueError(f"the fault's kind is {fault.kind!r}; expected the name of its entry point")
+        return fault
+
+    try:
+        return load_plugin("faults", kind, check) if is_installed("faults", kind) else None
+    except PluginError as error:
+        return error
+
 
 _ALIKE: Final = 0.5
 

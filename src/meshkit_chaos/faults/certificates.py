@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from typing import Final
 
-from meshkit_chaos.faults.conditions import REFUSAL, SERVED, OtherCertificate, Reading, WrongCertificate
+from meshkit_chaos.faults.conditions import OtherCertificate, Reading, WrongCertificate
 from meshkit_chaos.faults.fault import Aim, Fault
+from meshkit_chaos.faults.figures import Figure
 from meshkit_chaos.faults.imposing import Lack, imposed, imposing, lifting
 from meshkit_chaos.faults.parameters import Parameter
 from meshkit_chaos.slo import Duration
@@ -74,16 +75,16 @@ def _fault(kind: str, what: WrongCertificate, summary: str, effect: str, *more: 
 
 def _lack(what: WrongCertificate) -> Lack:
     def lack(aim: Aim, reading: Reading) -> str | None:
-        if SERVED not in reading.figures:
+        if Figure.CERTIFICATE_SERVED not in reading.measured:
             return "the member does not accept TLS handshakes on the port set in `certificates`"
-        if not reading.figures[SERVED]:
+        if not reading.measured[Figure.CERTIFICATE_SERVED]:
             cure = (
                 ""
                 if aim.flag("restart")
                 else "; if the server reads its certificate only at startup, add `with: {restart: true}`"
             )
             return f"new TLS handshakes still return the old certificate{cure}"
-        refusal = int(reading.figures[REFUSAL])
+        refusal = int(reading.measured[Figure.CERTIFICATE_ERROR])
         return (
             None
             if refusal in _REFUSED_AS[what]

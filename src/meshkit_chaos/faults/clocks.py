@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from typing import Final
 
-from meshkit_chaos.faults.conditions import UNOBSERVABLE, MovedClock, Reading
+from meshkit_chaos.faults.conditions import MovedClock, Reading
 from meshkit_chaos.faults.fault import Aim, Fault
+from meshkit_chaos.faults.figures import Figure
 from meshkit_chaos.faults.imposing import imposed, imposing, lifting
 from meshkit_chaos.faults.parameters import Parameter
 
@@ -34,22 +35,22 @@ def _skewed(aim: Aim) -> MovedClock:
 
 def _lack(_aim: Aim, reading: Reading) -> str | None:
     """All that moves the member's clock adds up, so what was measured is held against all of it."""
-    figures = reading.figures
-    if outside := figures["processes outside"]:
+    figures = reading.measured
+    if outside := figures[Figure.PROCESSES_OUTSIDE]:
         return f"{outside:g} of the member's processes still use the machine's clock"
-    if UNOBSERVABLE in figures:
+    if Figure.UNOBSERVABLE in figures:
         return "the member has run out of file descriptors, so libfaketime falls back to the machine's time"
-    ahead, asked = figures["seconds ahead"], figures["seconds ahead as asked"]
+    ahead, asked = figures[Figure.CLOCK_OFFSET], figures[Figure.CLOCK_OFFSET_REQUESTED]
     if abs(ahead - asked) > _NEAR_S:
         return f"the member's clock is ahead by {ahead:.3f} s; expected {asked:.3f} s"
-    gains, wanted = figures["gains a second"], figures["gains a second as asked"]
+    gains, wanted = figures[Figure.CLOCK_DRIFT], figures[Figure.CLOCK_DRIFT_REQUESTED]
     if abs(gains - wanted) > abs(wanted) * _HALF:
         return f"the member's clock gains {gains:.4f} s per second; expected {wanted:.4f} s"
     return None
 
 
 def _never_read(_aim: Aim, reading: Reading) -> str | None:
-    return None if reading.figures["processes that read it"] else "none of the member's processes has read the changed clock"
+    return None if reading.measured[Figure.CLOCK_READERS] else "none of the member's processes has read the changed clock"
 
 
 _READ: Final = "a process of the member has read the changed clock"

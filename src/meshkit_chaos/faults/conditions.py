@@ -6,10 +6,12 @@ several of one kind: then the strictest holds.
 
 from __future__ import annotations
 
-from typing import Final, Literal, get_args
+from collections.abc import Mapping
+from typing import Final, Literal, cast, get_args
 
 from msgspec import Struct
 
+from meshkit_chaos.faults.figures import Figure
 from meshkit_chaos.slo.quantities import Duration
 
 ConditionName = Literal[
@@ -27,11 +29,6 @@ Act = Literal["kill", "stop", "pause"]
 
 
 WrongCertificate = Literal["expired", "rotated", "wrong-name", "other-authority"]
-SERVED: Final = "new handshakes get it"
-REFUSAL: Final = "OpenSSL's reason against it"
-"""Figures of a certificate: 1 where it is served, and the number of the reason why clients refuse it, 0 where they do not."""
-UNOBSERVABLE: Final = "unobservable"
-"""A reading with this figure is evidence neither for nor against the condition, as when its check got no answer."""
 NOT_MEASURED: Final = "its use of the limit could not be measured: "
 """Begins the detail of a toll that is neither proved nor disproved."""
 
@@ -147,3 +144,13 @@ class Reading(Struct, frozen=True, kw_only=True):
     figures: dict[str, float] = {}
     unmeasured: str = ""
     """Why the figures cannot show whether the member met the limit; empty if they can."""
+
+    @classmethod
+    def of(cls, lever: ConditionName, figures: Mapping[Figure, float], *, unmeasured: str = "") -> Reading:
+        """Build a reading from typed figures."""
+        return cls(lever=lever, figures={figure.value: value for figure, value in figures.items()}, unmeasured=unmeasured)
+
+    @property
+    def measured(self) -> Mapping[Figure, float]:
+        """``figures`` with typed keys, so that mypy rejects a misspelt name."""
+        return cast("Mapping[Figure, float]", self.figures)

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from typing import Final
 
-from meshkit_chaos.faults.conditions import UNOBSERVABLE, NamedLever, Reading
+from meshkit_chaos.faults.conditions import NamedLever, Reading
 from meshkit_chaos.faults.fault import Aim, Fault
+from meshkit_chaos.faults.figures import Figure
 from meshkit_chaos.faults.imposing import imposed, imposing
 from meshkit_chaos.faults.levers import LeverCall, Lift
 from meshkit_chaos.faults.parameters import Parameter
@@ -21,7 +22,7 @@ def _undone(aim: Aim) -> tuple[LeverCall, ...]:
 
 
 def _unanswered(_aim: Aim, reading: Reading) -> str | None:
-    return "the action's check got no response" if UNOBSERVABLE in reading.figures else None
+    return "the action's check got no response" if Figure.UNOBSERVABLE in reading.measured else None
 
 
 LEVER: Final = Fault(

@@ -9,11 +9,9 @@ from typing import Final
 
 from meshkit_chaos.faults.conditions import Act, ProcessHit, Reading
 from meshkit_chaos.faults.fault import Aim, Fault
+from meshkit_chaos.faults.figures import Figure
 from meshkit_chaos.faults.imposing import imposed, imposing, lifting
 from meshkit_chaos.faults.parameters import Parameter
-
-STILL_RUN: Final = "of them still run"
-"""The figure that says how many of the processes that were hit are neither gone nor frozen."""
 
 WHICH_PROCESS: Final = (
     Parameter(
@@ -34,7 +32,7 @@ WHICH_PROCESS: Final = (
 
 def _still_run(aim: Aim, reading: Reading) -> str | None:
     del aim
-    running = reading.figures.get(STILL_RUN, 0.0)
+    running = reading.measured.get(Figure.PROCESSES_STILL_RUNNING, 0.0)
     return f"{running:g} of the targeted processes are still running" if running else None
 
 

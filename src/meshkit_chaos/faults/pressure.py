@@ -6,15 +6,16 @@ from typing import Final
 
 from meshkit_chaos.faults.conditions import NOT_MEASURED, CpuLimit, DescriptorLimit, DiskFill, IoLimit, MemoryLimit, Reading
 from meshkit_chaos.faults.fault import Aim, Fault
+from meshkit_chaos.faults.figures import Figure
 from meshkit_chaos.faults.imposing import imposed, imposing, lifting
 from meshkit_chaos.faults.parameters import Parameter, size_text
 
 
 def _fewer_files(aim: Aim, reading: Reading) -> str | None:
     del aim
-    if reading.figures.get("processes limited", 1):
+    if reading.measured.get(Figure.PROCESSES_LIMITED, 1):
         return None
-    at_most, is_open = reading.figures["open files at most"], reading.figures["open files"]
+    at_most, is_open = reading.measured[Figure.OPEN_FILES_LIMIT], reading.measured[Figure.OPEN_FILES]
     return (
         f"the member's own limit allowed only {at_most - is_open:g} more descriptors than the {is_open:g} it had open; "
         "lower `left`"
@@ -26,9 +27,9 @@ _CLOSED_SINCE: Final = 0.1
 
 
 def _out_of_files(aim: Aim, reading: Reading) -> str | None:
-    at_most, is_open = reading.figures["open files at most"], reading.figures["open files"]
+    at_most, is_open = reading.measured[Figure.OPEN_FILES_LIMIT], reading.measured[Figure.OPEN_FILES]
     left = aim.integer("left")
-    if reading.figures["refusals"] or (left and at_most - is_open <= left * _CLOSED_SINCE):
+    if reading.measured[Figure.REJECTED_CALLS] or (left and at_most - is_open <= left * _CLOSED_SINCE):
         return None
     if not left:
         return "the member never tried to open another file or connection; add a client or a probe that connects to it"
@@ -71,7 +72,7 @@ _SLACK_S: Final = 0.2
 
 
 def _limited(aim: Aim, reading: Reading) -> str | None:
-    at_most, outside = reading.figures["share at most"], reading.figures["processes outside"]
+    at_most, outside = reading.measured[Figure.CPU_SHARE_LIMIT], reading.measured[Figure.PROCESSES_OUTSIDE]
     if at_most > aim.ratio("share").value + 0.001:
         return f"the member may still use {at_most:.0%} of a CPU"
     return f"{outside:g} of the member's processes are not limited" if outside else None
@@ -80,10 +81,10 @@ def _limited(aim: Aim, reading: Reading) -> str | None:
 def _starved(aim: Aim, reading: Reading) -> str | None:
     if reading.unmeasured:
         return NOT_MEASURED + reading.unmeasured
-    got, seconds, share = reading.figures["share"], reading.figures["seconds"], aim.ratio("share").value
+    got, seconds, share = reading.measured[Figure.CPU_SHARE], reading.measured[Figure.SECONDS], aim.ratio("share").value
     if got * seconds > share * (seconds + _SLACK_S) + 0.01:
         return f"the member used {got:.1%} of a CPU, more than {aim.text('share')}"
-    if not reading.figures["times held back"]:
+    if not reading.measured[Figure.THROTTLED_PERIODS]:
         return f"the member was never throttled, because it needed only {got:.1%} of a CPU; lower `share`"
     return None
 
@@ -120,8 +121,8 @@ _BLOCK: Final = 4096
 
 
 def _filled(aim: Aim, reading: Reading) -> str | None:
-    left, wanted = reading.figures["left then"], aim.size("left")
-    if not reading.figures.get("taken", 1):
+    left, wanted = reading.measured[Figure.FREE_BYTES_AT_INJECTION], aim.size("left")
+    if not reading.measured.get(Figure.DISK_FILLED, 1):
         return f"the member's disk already had only {size_text(left)} free, so the fault took no space away; lower `left`"
     return (
         None if left <= wanted + 8 * _BLOCK else f"{size_text(left)} is free on the member's disk; expected {size_text(wanted)}"
@@ -130,8 +131,8 @@ def _filled(aim: Aim, reading: Reading) -> str | None:
 
 def _out_of_space(aim: Aim, reading: Reading) -> str | None:
     del aim
-    then, now = reading.figures["left then"], reading.figures["left now"]
-    if reading.figures["refusals"] or (then and now <= min(8 * _BLOCK, then / 8)):
+    then, now = reading.measured[Figure.FREE_BYTES_AT_INJECTION], reading.measured[Figure.FREE_BYTES]
+    if reading.measured[Figure.REJECTED_CALLS] or (then and now <= min(8 * _BLOCK, then / 8)):
         return None
     if not now:
         return "the member never tried to write to its full disk; if it had nothing to write, add a client that writes"
@@ -171,13 +172,13 @@ DISK_FULL: Final = Fault(
 
 def _within_memory(aim: Aim, reading: Reading) -> str | None:
     del aim
-    outside = reading.figures["processes outside"]
+    outside = reading.measured[Figure.PROCESSES_OUTSIDE]
     return f"{outside:g} of the member's processes are not limited" if outside else None
 
 
 def _short_of_memory(aim: Aim, reading: Reading) -> str | None:
     del aim
-    if reading.figures["times at the limit"]:
+    if reading.measured[Figure.LIMIT_HITS]:
         return None
     if reading.unmeasured:
         return NOT_MEASURED + reading.unmeasured
@@ -236,44 +237,49 @@ def one_of(aim: Aim, *names: str) -> None:
 
 
 def _slowed(aim: Aim, reading: Reading) -> str | None:
-    if outside := reading.figures["processes outside"]:
+    if outside := reading.measured[Figure.PROCESSES_OUTSIDE]:
         return f"{outside:g} of the member's processes are not limited"
     for name, wanted in _io(aim).items():
-        if not 0 < reading.figures[f"{name} at most"] <= wanted:
+        if not 0 < reading.measured[_IO_LIMITS[name]] <= wanted:
             return f"the member's {name} per second are not limited to {wanted}"
     return None
 
 
-_BURST: Final = {"bytes": 2.0**21, "operations": 4.0}
+_IO_LIMITS: Final = {Figure.BYTES_PER_SECOND: Figure.BYTES_LIMIT, Figure.OPERATIONS_PER_SECOND: Figure.OPERATIONS_LIMIT}
+_BURST: Final = {Figure.BYTES_PER_SECOND: 2.0**21, Figure.OPERATIONS_PER_SECOND: 4.0}
 """What may be under way when a limit comes, or is let through at once."""
 _SATURATED: Final = 0.9
 
 
 def _waited(aim: Aim, reading: Reading) -> str | None:
     """The kernel does not count throttled requests: a thread must be seen waiting, or the limit be used up for a while."""
-    figures, wanted = reading.figures, _io(aim)
-    seconds = figures["seconds"]
+    figures, wanted = reading.measured, _io(aim)
+    seconds = figures[Figure.SECONDS]
     for name, most in wanted.items():
         if figures[name] * seconds > most * (seconds + 1) + _BURST[name]:
             return f"the member's disk handled {figures[name]:.0f} {name} per second, more than {most}"
-    limits = {name: figures[f"{name} at most"] for name in _BURST if figures[f"{name} at most"]}
+    limits = {name: figures[limit] for name, limit in _IO_LIMITS.items() if figures[limit]}
     saturated = any(figures[name] >= most * _SATURATED and figures[name] * seconds > most for name, most in limits.items())
-    if figures["threads waiting"] or (saturated and seconds >= 1):
+    if figures[Figure.THREADS_WAITING] or (saturated and seconds >= 1):
         return None
     demand = " and ".join(f"{figures[name]:.0f} {name}" for name in wanted)
     return f"the member was never throttled, because it needed only {demand} per second; lower the limit"
 
 
-def _io(aim: Aim) -> dict[str, int]:
+def _io(aim: Aim) -> dict[Figure, int]:
     """What is limited, by the name of its figure."""
-    found = {"bytes": aim.size("rate")} if "rate" in aim.parameters else {}
-    return {**found, **({"operations": aim.integer("operations")} if "operations" in aim.parameters else {})}
+    found = {Figure.BYTES_PER_SECOND: aim.size("rate")} if "rate" in aim.parameters else {}
+    return {**found, **({Figure.OPERATIONS_PER_SECOND: aim.integer("operations")} if "operations" in aim.parameters else {})}
 
 
 IO_PRESSURE: Final = Fault(
     kind="io-pressure",
     summary="Slow down the member's own disk, as a worn disk or a noisy neighbour would.",
-    inject=imposing(lambda aim: IoLimit(size=_io(aim).get("bytes", 0), operations=_io(aim).get("operations", 0))),
+    inject=imposing(
+        lambda aim: IoLimit(
+            size=_io(aim).get(Figure.BYTES_PER_SECOND, 0), operations=_io(aim).get(Figure.OPERATIONS_PER_SECOND, 0)
+        )
+    ),
     revert=lifting("limit-io", may_end_it=True),
     pulls=("limit-io",),
     undone_by=("lift", "start"),

@@ -14,8 +14,9 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from meshkit_chaos.faults.conditions import UNOBSERVABLE, Condition, may_override
+from meshkit_chaos.faults.conditions import Condition, may_override
 from meshkit_chaos.faults.fault import Aim, Fault, States
+from meshkit_chaos.faults.figures import Figure
 from meshkit_chaos.faults.levers import Impose, Shape
 
 _FAIR_TIME_NS: Final = 10**9
@@ -87,7 +88,7 @@ class InjectionProof:
         if self.fault.by_identity and not state.up and any(other.fault.may_end for other in overlapping):
             no_effect = ""  # the old process is gone, and the other fault keeps the new one from starting
         reading = state.conditions.get(self.aim.node)
-        unobservable = reading is not None and UNOBSERVABLE in reading.figures
+        unobservable = reading is not None and Figure.UNOBSERVABLE in reading.measured
         hiding = next((other for other in overlapping if self._hidden_by(other.fault)), None) if no_effect else None
         known.hidden = unobservable or hiding is not None
         if not known.hidden:

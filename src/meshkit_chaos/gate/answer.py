@@ -10,6 +10,7 @@ from meshkit_chaos.gate.belonging import branches_of, of_its_branch
 from meshkit_chaos.gate.decide import decide
 from meshkit_chaos.gate.decision import Decision
 from meshkit_chaos.gate.evidence import gather, tested_branches
+from meshkit_chaos.gate.moved_files import with_moved_files
 from meshkit_chaos.gate.overrides import CheckedOverride, Overrides
 from meshkit_chaos.gate.policy import Policy
 from meshkit_chaos.gate.run_settings import with_run_settings
@@ -36,9 +37,11 @@ def answer(
     if forms is not None:
         forms = replace(forms, recorded=cache(forms.recorded))
         if (files := forms.files(next(iter(branches_of(evidence, policy, subject)), ""))) is not None:
-            evidence = gather(reader, policy, subject, now=now, files=files)  # the first pass found the build's branch
+            # The first pass found the build's branch.
+            evidence = gather(reader, policy, subject, now=now, files=files, later_labels=forms.later_labels)
         evidence = with_run_settings(evidence, policy, forms)
         evidence = of_its_branch(evidence, reader, policy, subject, forms)
+        evidence = with_moved_files(evidence, forms)
         evidence = with_easings(evidence, reader, policy, subject, forms)
         evidence = with_same_builds(evidence, reader, policy, subject, forms)
     return decide(policy, evidence, subject=subject, now=now, overrides=overrides, checked=checked)

@@ -134,6 +134,9 @@ def case(requirement: Requirement, scenario: str, evidence: Evidence, *, now: in
     own = tuple(one for one in tested if (in_class(requirement, one) if one.runs else one.invocation not in aside))
     last_file = next((one.context.file for one in (*own, *tested, *evidence.trail.get(scenario, ()))), DEFAULT_FILE)
     last_file = eased.file if (eased := evidence.eased.get(scenario)) and eased.file else last_file
+    variants = evidence.files.variants(evidence.stands_for.get(scenario, scenario)) if evidence.files else ()
+    if own and not (eased and eased.file):
+        last_file = next((definition.file for definition in variants if definition.produced(own[0])), last_file)
     return RequiredScenario(
         requirement=requirement,
         scenario=scenario,
@@ -146,7 +149,7 @@ def case(requirement: Requirement, scenario: str, evidence: Evidence, *, now: in
         eased=evidence.eased.get(scenario),
         way=evidence.ways.get(scenario, ""),
         defined=evidence.files.find(evidence.stands_for.get(scenario, scenario), file=last_file) if evidence.files else None,
-        variants=tuple(one for one in evidence.files.defined if one.scenario.id == scenario) if evidence.files else (),
+        variants=variants,
         unpinned=evidence.unpinned.get(scenario),
         siblings=tuple(sorted(chain.from_iterable(evidence.tested.values()), key=lambda one: one.at, reverse=True)),
         weaker=frozenset(invocation for invocation, name in evidence.weaker if name == scenario),

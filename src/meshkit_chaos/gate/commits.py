@@ -6,8 +6,8 @@ from pathlib import Path
 
 from msgspec import structs
 
-from meshkit_chaos.gate.protected import git_text
 from meshkit_chaos.gate.subject import LEAST, Subject
+from meshkit_chaos.git import git_text
 
 _TAGS = "refs/tags/"
 _MOST_ANCESTORS = 5000

@@ -74,7 +74,7 @@ def has_gentler_steps(scenario: m.Scenario, *, than: m.Scenario) -> bool:
 def _diluted(stands: m.Scenario, ran: m.Scenario) -> Iterator[str]:
     """A fault that is held longer is harder to bear, but for a share of that time: the same bad spell is less of it."""
     before, after = (sum(step.hold.ns for step in _faults(one.steps) if step.hold is not None) for one in (stands, ran))
-    shares = [one.id for one in ran.objectives if one.form == "stay" and one.allowed.value]
+    shares = [one.id for one in ran.objectives if one.type.measures == "share" and one.allowed.value]
     if shares and after > before:
         yield f"{', '.join(shares)}: measured over {say(before)} of faults → over {say(after)}"
 

@@ -14,6 +14,7 @@ from meshkit_chaos.gate.mending import LATELY, spread
 from meshkit_chaos.gate.nights import first_of
 from meshkit_chaos.gate.overrides import is_glob
 from meshkit_chaos.gate.policy import Policy, Requirement
+from meshkit_chaos.gate.relabelling import LaterLabels, no_later_labels, relabelled_failures
 from meshkit_chaos.gate.scenario_files import Defined, ScenarioFiles
 from meshkit_chaos.gate.schedule import expected, silent_clusters
 from meshkit_chaos.gate.selecting import exercises, named, only_simulated, selected
@@ -109,7 +110,13 @@ class Evidence(Struct, frozen=True, kw_only=True):
 
 
 def gather(
-    reader: HistoryReader, policy: Policy, subject: Subject, *, now: int, files: ScenarioFiles | None = None
+    reader: HistoryReader,
+    policy: Policy,
+    subject: Subject,
+    *,
+    now: int,
+    files: ScenarioFiles | None = None,
+    later_labels: LaterLabels = no_later_labels,
 ) -> Evidence:
     """Ask history for all that a decision about a subject needs."""
     known = reader.known()
@@ -123,7 +130,9 @@ def gather(
     labels = [one.labels for one in files.defined] if files else []
     renamed = other_names((*labelled, *labels, *(one.labels for one in ((*files.renames, *files.on_trunk) if files else ()))))
     labels += (one for one in labelled if one.scenario not in defined)
-    labels += (one for one in (*by_commit, *pruned) if one.verdict == "fail")  # taking a tag off undoes no failure
+    failures = [one for one in (*by_commit, *pruned) if one.verdict == "fail"]
+    labels += failures  # taking a tag off undoes no failure
+    labels += relabelled_failures(failures, policy, files, results=by_commit, later_labels=later_labels, other_ids=renamed)
     unknown = tuple(name for name in unknown if name not in defined)
     asked = tuple(
         SelectedScenarios(requirement=one, scenarios=_on_branch(one, selected(one, labels, unknown=unknown), files, renamed))

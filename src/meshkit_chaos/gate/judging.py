@@ -334,23 +334,28 @@ def _other_file(about: RequiredScenario) -> Item | None:
         return None
     if not all(one.context.settings for one in about.own if one.runs):  # an earlier version did not index the file
         return None
-    contexts = [one.context for one in about.own if good(about, one)]
-    ran = [(one, context) for one in about.variants for context in contexts if one.file == context.file.removeprefix("./")]
+    passed = [result for result in about.own if good(about, result)]
+    ran = [(one, result.context) for one in about.variants for result in passed if one.produced(result)]
 
     def covered(wanted: Defined) -> bool:
         others = {one.environment for one in about.variants} - {wanted.environment}
         alike = (one for one, context in ran if (context.environment or one.environment) not in others)
         return any(not easings(wanted.scenario, one.scenario) for one in alike)
 
-    files = [one.file for one in about.variants]
     real = [one for one in about.elsewhere if not only_simulated(one) or about.requirement.simulated]
-    of_other_class = by_file([one for one in real if "--env" not in one.context.options], files)
-    lacking = next((one for one in about.variants if ran and not covered(one) and one.file not in of_other_class), None)
+    of_other_class = by_file([one for one in real if "--env" not in one.context.options], about.variants)
+    lacking = next((one for one in about.variants if passed and not covered(one) and one.file not in of_other_class), None)
     if lacking is None:
         return None
     sentence = f"{lacking.file} has a different scenario or environment with this id, which did not run"
     remedy = "list only the other files in the policy's `files`; or run it for this build, and import the results"
-    return item_of(about, "missing", sentence, remedy=remedy, commands=[defined_command(replace(about, defined=lacking))])
+    return item_of(
+        about,
+        "missing",
+        sentence,
+        remedy=remedy,
+        commands=[defined_command(replace(about, scenario=lacking.scenario.id, defined=lacking))],
+    )
 
 
 def _each_file(about: RequiredScenario) -> Item | None:
@@ -358,7 +363,7 @@ def _each_file(about: RequiredScenario) -> Item | None:
     if about.scenario in named(about.requirement):
         return None
     variants = {one.file: one for one in about.variants}
-    for file, results in by_file(about.own, list(variants)).items():
+    for file, results in by_file(about.own, about.variants).items():
         there = replace(about, own=results, defined=variants[file])
         if item := _undecided(there) or _unproven(there):
             return _with(item, sentence=f"{file}: {item.sentence}")
@@ -370,10 +375,10 @@ def _each_file_in_each_cluster(about: RequiredScenario) -> Item | None:
     if about.scenario in named(about.requirement):
         return None
     variants = {one.file: one for one in about.variants}
-    for file, results in by_file(about.own, list(variants)).items():
+    for file, results in by_file(about.own, about.variants).items():
         for cluster in about.requirement.clusters:
             there = [one for one in about.own if cluster_of(one) == cluster]
-            ran = [variants[name] for name in by_file(there, list(variants))]
+            ran = [variants[name] for name in by_file(there, about.variants)]
             own = tuple(one for one in results if cluster_of(one) == cluster)
             of_file = replace(about, own=own, defined=variants[file])
             if own and (item := _undecided(of_file) or _unproven(of_file)):

@@ -6,6 +6,7 @@ create a branch that is named like a release branch. Such a branch is held to th
 
 from __future__ import annotations
 
+import re
 import shlex
 from collections.abc import Iterable
 from pathlib import Path
@@ -15,10 +16,11 @@ from msgspec import Struct, structs
 
 from meshkit_chaos.gate.commits import commit_date, full_hash, is_shallow
 from meshkit_chaos.gate.policy import USUAL_BRANCHES, Policy
-from meshkit_chaos.gate.protected import git_text
 from meshkit_chaos.gate.scenario_files import UnknownLimits
 from meshkit_chaos.gate.subject import Subject
+from meshkit_chaos.git import git_text
 
+_FULL_HASH: Final = re.compile(r"[0-9a-fA-F]{40}|[0-9a-fA-F]{64}")
 _SHALLOW: Final = UnknownLimits(
     cause="this clone is too shallow to show which branch the build is on",
     command="git fetch --unshallow origin '+refs/heads/*:refs/remotes/origin/*'",
@@ -96,6 +98,34 @@ def _unfetched(ref: str, branch: str) -> UnknownLimits:
     others = "if the branch was deleted, push it again; if the build is on another branch, pass --subject branch=NAME"
     return UnknownLimits(
         cause=f"the build is on the branch {branch}, but this clone has no {ref}", command=fetch, others=others
+    )
+
+
+def unfetched_commit(stated: str, policy_ref: str, folder: Path, *, tested: Iterable[str]) -> UnknownLimits | None:
+    """Explain how to fetch a commit that git does not know. Its branch may have scenarios of its own.
+
+    Returns None if the value is an opaque id: it is no hash, or the clone is complete and has none of the ``tested`` commits,
+    because the builds come from another repository.
+    """
+    place = _place_of_branches(policy_ref, folder)
+    remote = place.split("/")[2] if place.startswith("refs/remotes/") else "origin"
+    refspecs = git_text(folder, "config", "--get-all", f"remote.{remote}.fetch").split()
+    if not re.fullmatch(r"[0-9a-fA-F]{7,64}", stated.strip()) or not refspecs:
+        return None
+    shallow = is_shallow(folder)
+    if not shallow and any(spec.lstrip("+").startswith(("refs/heads/*:", "refs/*:")) for spec in refspecs):
+        hashes = (commit for commit in tested if _FULL_HASH.fullmatch(commit))
+        if not _FULL_HASH.fullmatch(stated) or not any(full_hash(commit, folder) for commit in hashes):
+            return None
+        return UnknownLimits(
+            cause=f"this clone lacks the commit {stated[:12]}",
+            command=f"{shlex.join(['git', 'fetch', remote])} && {shlex.join(['git', 'fetch', remote, stated])}",
+            others="if no branch or tag has that commit, push it first",
+        )
+    fetch = shlex.join(["git", "fetch", *(["--unshallow"] if shallow else []), remote])
+    return UnknownLimits(
+        cause=f"this clone {'is shallow' if shallow else 'has only some branches'} and lacks the commit {stated.strip()[:12]}",
+        command=f"{shlex.join(['git', 'remote', 'set-branches', remote, '*'])} && {fetch}",
     )
 
 

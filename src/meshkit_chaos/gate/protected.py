@@ -2,16 +2,12 @@
 
 from __future__ import annotations
 
-import subprocess
 from pathlib import Path
-from typing import Final
 
 from msgspec import Struct
 
 from meshkit_chaos.errors import UsageError
-from meshkit_chaos.history.git_command import what_to_do
-
-_SECONDS: Final = 30
+from meshkit_chaos.git import run_git, what_to_do
 
 
 class AtRef(Struct, frozen=True):
@@ -33,21 +29,3 @@ def read_at(ref: str, path: Path, *, option: str) -> AtRef:
     commit = resolved.stdout.decode("ascii").strip()
     shown = run_git(folder, "cat-file", "blob", f"{commit}:./{path.name}")
     return AtRef(commit, shown.stdout if shown.returncode == 0 else None)
-
-
-def git_text(folder: Path, *arguments: str) -> str:
-    """What git prints, or an empty string if it fails or is not installed."""
-    try:
-        done = run_git(folder, *arguments)
-    except UsageError:
-        return ""
-    return done.stdout.decode("utf-8", "replace").strip() if done.returncode == 0 else ""
-
-
-def run_git(folder: Path, *arguments: str) -> subprocess.CompletedProcess[bytes]:
-    """Ask git about a folder. Raises UsageError where there is no git."""
-    try:
-        command = ["git", "-C", str(folder), *arguments]
-        return subprocess.run(command, capture_output=True, check=False, timeout=_SECONDS)
-    except (OSError, subprocess.TimeoutExpired) as error:
-        raise UsageError(f"git cannot be run: {error}", hint="install git, or omit --policy-ref and --overrides-ref") from error

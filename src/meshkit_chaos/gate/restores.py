@@ -14,8 +14,8 @@ from msgspec import structs
 
 from meshkit_chaos.gate.demands import easings, environment_easings
 from meshkit_chaos.gate.environment_changes import changed_settings, missing_means, same_programs
-from meshkit_chaos.gate.protected import git_text, run_git
 from meshkit_chaos.gate.scenario_files import Defined
+from meshkit_chaos.git import git_text, run_git
 from meshkit_chaos.scenario.environment import EnvironmentDescription
 
 EnvironmentAt = Callable[[str, str], EnvironmentDescription | None]

@@ -9,7 +9,7 @@ from typing import Final
 from msgspec import Struct
 
 from meshkit_chaos.gate.policy import Policy
-from meshkit_chaos.gate.protected import git_text, run_git
+from meshkit_chaos.git import git_text, run_git
 
 _MOST: Final = 200
 """So many earlier states of a file are looked at, the newest."""

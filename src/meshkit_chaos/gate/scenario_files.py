@@ -2,9 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+from pathlib import PurePath
+
 from msgspec import Struct
 
+from meshkit_chaos.gate.demands import easings
 from meshkit_chaos.history.model import PastScenario
+from meshkit_chaos.scenario.environment import EnvironmentDescription
 from meshkit_chaos.scenario.model import Scenario
 
 
@@ -38,6 +43,12 @@ class Defined(Struct, frozen=True, kw_only=True):
     environment_class: str = ""
     built_environment: str = ""
     changed_scripts: tuple[str, ...] = ()
+    moved_results: frozenset[str] = frozenset()
+    """The invocations that ran this definition from a path that git no longer has."""
+
+    def produced(self, result: PastScenario) -> bool:
+        """Return whether the result is from this definition's file, as opposed to another file with the same scenario id."""
+        return result.context.file.removeprefix("./") == self.file or result.invocation in self.moved_results
 
     @property
     def labels(self) -> PastScenario:
@@ -99,7 +110,23 @@ class ScenarioFiles(Struct, frozen=True, kw_only=True):
         branches = f"branches: [{default_branch}, {self.unlisted}]"
         return f"; or correct the scenario on {self.unlisted}, protect that branch, and add `{branches}` to the policy"
 
+    def variants(self, scenario: str) -> tuple[Defined, ...]:
+        """Return every definition of a scenario id. Several files can define the same id."""
+        return tuple(definition for definition in self.defined if definition.scenario.id == scenario)
+
     def find(self, scenario: str, *, file: str = "") -> Defined | None:
         """A scenario by its id. If several files have that id, the one in ``file`` is preferred."""
-        found = [one for one in self.defined if one.scenario.id == scenario]
+        found = self.variants(scenario)
         return next((one for one in found if one.file == file.removeprefix("./")), found[0] if found else None)
+
+
+def closest_definition(variants: Sequence[Defined], ran: Scenario, environment: EnvironmentDescription | None) -> Defined:
+    """Return the definition that a recorded scenario most resembles: by its content, and then by its environment file."""
+    used = PurePath(environment.path if environment is not None else "")
+
+    def distance(definition: Defined) -> tuple[int, bool, bool, int]:
+        named = PurePath(definition.environment)
+        weaker, stricter = easings(definition.scenario, ran), easings(ran, definition.scenario)
+        return len(weaker), named != used, named.name != used.name, len(stricter)
+
+    return min(variants, key=distance)

@@ -15,12 +15,12 @@ from msgspec import structs
 from meshkit_chaos.gate.commits import full_hash
 from meshkit_chaos.gate.limit_source import LimitSource, limit_source
 from meshkit_chaos.gate.policy import Policy
-from meshkit_chaos.gate.protected import git_text, run_git
 from meshkit_chaos.gate.restores import Restores
-from meshkit_chaos.gate.scenario_files import Defined, ScenarioFiles
+from meshkit_chaos.gate.scenario_files import Defined, ScenarioFiles, UnknownLimits, closest_definition
 from meshkit_chaos.gate.selecting import named
 from meshkit_chaos.gate.standing import Committed
-from meshkit_chaos.history.model import Recorded
+from meshkit_chaos.git import git_text, run_git
+from meshkit_chaos.history.model import PastScenario, Recorded
 from meshkit_chaos.scenario.environment import EnvironmentDescription
 from meshkit_chaos.scenario.model import ScenarioFile
 
@@ -34,6 +34,8 @@ _KEYS: Final = (
 _WAS: Final = "(^|[^[:alnum:]_])was[\"']?[[:space:]]*:"
 _MOST_RENAMES: Final = 20
 """The number of commits that are searched for earlier ids: the newest that added or removed a ``was``."""
+_MOST_RELABELS: Final = 50
+"""The number of commits to scenario files, the newest, that are searched for the labels of a scenario that failed."""
 _MOST_MOVES: Final = 500
 _MOST_VERSIONS: Final = 20
 """The number of versions of an environment file, the newest, that a run is compared with."""
@@ -42,7 +44,8 @@ _MOST_VERSIONS: Final = 20
 class ScenariosAt:
     """``ref`` is what the policy is read from. ``commit`` is the build's full hash, or empty if git does not know it."""
 
-    def __init__(self, policy: Policy, ref: str, *, commit: str = "") -> None:
+    def __init__(self, policy: Policy, ref: str, *, commit: str = "", unfetched: UnknownLimits | None = None) -> None:
+        self._unfetched = unfetched
         self._policy, self._ref, self._commit, self._folder = policy, ref, commit, Path(policy.folder)
         self._source = cache(self._source_of)
         self._loaded = cache(self._load)
@@ -89,6 +92,8 @@ class ScenariosAt:
         if (found := self.files(branch).find(scenario, file=ran.file)) is None:
             return None
         used = ran.environments.get(scenario)
+        if found.file != ran.file.removeprefix("./") and scenario in ran.scenarios:
+            found = closest_definition(self.files(branch).variants(scenario), ran.scenarios[scenario], used)
         environment = self._required_environment(ran, used, found) if used is not None else None
         source = self._source(branch)
         refs = {self._source("").commit: self._ref, source.base: source.unlisted, source.commit: source.ref}
@@ -106,6 +111,15 @@ class ScenariosAt:
         if ran.default_environment and of_repository and named is not None:
             return structs.replace(named, path=used.path)
         return self._environment(used.path, found.commit)
+
+    def later_labels(self, failed: Sequence[PastScenario]) -> Iterator[PastScenario]:
+        """Yield the tags, modules and severities that the policy's branch has given to the scenarios since they failed."""
+        current = self._defined(self._source("").commit)
+        paths = dict.fromkeys((*(f":(literal){one.file}" for one in current), *_deleted_files([self._ref])))
+        since = f"^{self._commit}" if self._commit else f"--since=@{min(result.at for result in failed) // 10**9}"
+        search = ("log", "--format=%H", f"--max-count={_MOST_RELABELS}", self._ref, since, "--", *paths)
+        for commit in git_text(Path(), *search).split() if paths else ():
+            yield from (definition.labels for definition in self._defined(commit))
 
     def _source_of(self, branch: str) -> LimitSource:
         return limit_source(self._policy, self._ref, branch=branch, commit=self._commit, folder=self._folder)
@@ -132,7 +146,7 @@ class ScenariosAt:
             invalid=tuple(invalid),
             invalid_in=where if None in self._loaded(source.commit).values() else "the build",
             unlisted=source.unlisted,
-            unknown=source.unknown,
+            unknown=source.unknown or (self._unfetched if defined else None),
             renames=self._renames(source, (*defined, *on_trunk)),
             on_trunk=tuple(on_trunk),
             unmatched=self._unmatched(),

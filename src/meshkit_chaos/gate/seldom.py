@@ -66,9 +66,9 @@ def too_often(about: RequiredScenario, policy: Policy) -> Item | None:
 def _by_failing_file(about: RequiredScenario, failed: Sequence[PastScenario]) -> list[RequiredScenario]:
     """If several files have the scenario's id, only the runs of a file that failed show that its defect is gone."""
     variants = {one.file: one for one in about.variants}
-    own, every = (by_file(results, list(variants)) for results in (about.own, about.nights))
+    own, every = (by_file(results, about.variants) for results in (about.own, about.nights))
     failing = by_file(
-        [one for one in about.nights if one.verdict == "fail" and one.at >= failed[-1].at - _NEXT_NIGHT], list(variants)
+        [one for one in about.nights if one.verdict == "fail" and one.at >= failed[-1].at - _NEXT_NIGHT], about.variants
     )
     return [replace(about, own=own.get(file, ()), nights=every[file], defined=variants[file]) for file in failing] or [about]
 

@@ -7,6 +7,7 @@ from fnmatch import fnmatchcase
 
 from meshkit_chaos.gate.overrides import is_glob
 from meshkit_chaos.gate.policy import SEVERITIES, Policy, Requirement
+from meshkit_chaos.gate.scenario_files import Defined
 from meshkit_chaos.history.model import PastScenario
 from meshkit_chaos.scenario.names import any_same
 
@@ -87,8 +88,8 @@ def _fitting(wanted: str, result: PastScenario) -> list[bool]:
     return [fnmatchcase(name, wanted) for name in told]
 
 
-def by_file(results: Sequence[PastScenario], files: Sequence[str]) -> dict[str, tuple[PastScenario, ...]]:
+def by_file(results: Sequence[PastScenario], variants: Sequence[Defined]) -> dict[str, tuple[PastScenario, ...]]:
     """The results of each file that has some. Empty unless several files have the scenario's id."""
-    indexed = [one for one in results if one.runs and one.context.settings] if len(files) > 1 else []
-    groups = {file: tuple(one for one in indexed if one.context.file.removeprefix("./") == file) for file in files}
+    indexed = [one for one in results if one.runs and one.context.settings] if len(variants) > 1 else []
+    groups = {definition.file: tuple(filter(definition.produced, indexed)) for definition in variants}
     return {file: group for file, group in groups.items() if group}

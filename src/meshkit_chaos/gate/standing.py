@@ -18,6 +18,7 @@ from meshkit_chaos.gate.demands import Eased, Easing, easings, environment_easin
 from meshkit_chaos.gate.evidence import EARLIER, Evidence
 from meshkit_chaos.gate.mending import spread
 from meshkit_chaos.gate.policy import Policy
+from meshkit_chaos.gate.relabelling import LaterLabels, no_later_labels
 from meshkit_chaos.gate.scenario_files import Defined, ScenarioFiles
 from meshkit_chaos.gate.selecting import by_file, in_class
 from meshkit_chaos.gate.subject import Subject
@@ -73,6 +74,7 @@ class Forms:
     own_environment: Callable[[str], EnvironmentDescription | None] = lambda _: None
     versions: Callable[[str], Iterable[tuple[str, EnvironmentDescription]]] = lambda _: ()
     with_env_option: Callable[[Defined, str], Defined] = lambda one, _: one
+    later_labels: LaterLabels = no_later_labels
 
 
 def with_easings(evidence: Evidence, reader: HistoryReader, policy: Policy, subject: Subject, forms: Forms) -> Evidence:
@@ -155,7 +157,7 @@ def _of_other_results(evidence: Evidence, comparing: _Comparing) -> Iterator[tup
             with_runs = tuple(one for one in counting if one.runs)
             if with_runs and with_runs[0] is not evidence.tested[name][0] and _may_count(with_runs[0]):
                 yield name, comparing.eased_in_cluster(with_runs)  # the newest result is of another environment class
-            files = [one.file for one in evidence.files.defined if one.scenario.id == name] if evidence.files else []
+            files = evidence.files.variants(evidence.stands_for.get(name, name)) if evidence.files else ()
             for file, results in by_file(counting, files).items():
                 eased = comparing.eased_in_cluster(results) if _may_count(results[0]) else None
                 yield name, eased and structs.replace(eased, file=file)
@@ -189,6 +191,12 @@ def _by_required_cluster(evidence: Evidence) -> Iterator[tuple[PastScenario, ...
             yield from (tuple(results) for results in groups.values() if results and _may_count(results[0]))
 
 
+def _marked_if_missed(easing: Easing, results: Iterable[PastScenario]) -> Easing:
+    """Mark a raised limit that a run really needed. Testing again cannot undo that, so the advice must not suggest it."""
+    missed = any(_passed_late(result, easing.objective, easing.limit) for result in results)
+    return structs.replace(easing, missed=True) if missed else easing
+
+
 def _kept(easing: Easing, runs: list[PastRun]) -> bool:
     """Whether every run of the build was in time."""
     limit = easing.limit
@@ -213,7 +221,9 @@ class _Comparing:
             return None
         name = self.stands_for.get(scenario, scenario)
         places = {name: place} if (place := ran.environments.get(scenario)) else {}
-        stands = self.forms.committed(structs.replace(ran, environments=places), name, self._own(newest))
+        stands = self.forms.committed(
+            structs.replace(ran, scenarios={name: form}, environments=places), name, self._own(newest)
+        )
         if stands is not None:
             where = _of_place(stands.environment, ran.environments.get(scenario))
             return _told(stands.where, (*easings(stands.scenario, form), *where, *_chosen_moment(stands.scenario, newest)))
@@ -237,7 +247,7 @@ class _Comparing:
         form, place = ran.scenarios[then], ran.environments.get(then)
         name = self.stands_for.get(newest.scenario, newest.scenario)
         stands = self.forms.committed(
-            structs.replace(ran, environments={name: place} if place else {}), name, self._own(newest)
+            structs.replace(ran, scenarios={name: form}, environments={name: place} if place else {}), name, self._own(newest)
         )
         if stands is None and (cluster_of(result), ran.file) != (cluster_of(newest), model.file):
             return False
@@ -275,6 +285,7 @@ class _Comparing:
     def left(self, eased: Eased, results: tuple[PastScenario, ...]) -> Eased | None:
         """Without limits that became stricter since, and that the build kept all the same: its times are judged by those."""
         runs = [run for result in results for run in result.runs]
+        eased = structs.replace(eased, easings=tuple(_marked_if_missed(easing, results) for easing in eased.easings))
         late = tuple(one for one in eased.easings if not _kept(one, runs))
         return eased if (late and len(late) == len(eased.easings)) or not self._stood(results) else _told(eased.than, late)
 

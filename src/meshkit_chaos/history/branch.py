@@ -16,8 +16,9 @@ from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.errors import HistoryProblem, UsageError
+from meshkit_chaos.git import without_password
 from meshkit_chaos.history.file_store import is_name, refuse_large
-from meshkit_chaos.history.git_command import Git, resolved, without_password
+from meshkit_chaos.history.git_command import Git, resolved
 
 SCHEME: Final = "git:"
 BRANCH: Final = "chaos-history"

@@ -7,12 +7,12 @@ or that ends with an error, in its own words and without passwords.
 from __future__ import annotations
 
 import os
-import re
 import subprocess
 from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.errors import HistoryProblem
+from meshkit_chaos.git import GitUnavailable, call_git, what_to_do, without_password
 
 _LONGEST_S: Final = 600
 _AUTHENTICATION: Final = r"^(http\.|credential\.|url\.|core\.sshcommand$)"
@@ -47,19 +47,11 @@ class Git:
 
     def _run(self, *arguments: str, data: bytes = b"") -> subprocess.CompletedProcess[bytes]:
         try:
-            return subprocess.run(
-                ["git", *arguments],  # noqa: S607  # whichever git the user has
-                cwd=self._folder,
-                env=self._environment,
-                input=data,
-                capture_output=True,
-                timeout=_LONGEST_S,
-                check=False,
-            )
-        except FileNotFoundError as error:
-            raise HistoryProblem("git is not installed", hint="install it, or use a directory or s3:// instead") from error
-        except subprocess.TimeoutExpired as error:
-            raise self.problem("used", f"git {arguments[0]} took longer than {_LONGEST_S} s") from error
+            return call_git(arguments, directory=self._folder, timeout_s=_LONGEST_S, environment=self._environment, stdin=data)
+        except GitUnavailable as error:
+            if isinstance(error.__cause__, subprocess.TimeoutExpired):
+                raise self.problem("used", f"git {arguments[0]} took longer than {_LONGEST_S} s") from error
+            raise HistoryProblem(str(error), hint="install it, or use a directory or s3:// instead") from error
 
     def problem(self, done: str, said: str) -> HistoryProblem:
         """The error that says what git said, also of the checkout whose authentication it would not read."""
@@ -68,12 +60,6 @@ class Git:
         return HistoryProblem(
             f"{self._where} cannot be {done}: {said}{more}", hint=what_to_do(f"{said} {self._unread}") or usual
         )
-
-
-def what_to_do(said: str) -> str:
-    """What helps where git refuses a repository because of its owner, as in a job's container; empty where it is not that."""
-    found = re.search(r"git config --global --add safe\.directory (?:'[^']*'|[^\s;]+)", said)
-    return f"the checkout belongs to another user: trust it with `{found[0]}`" if found else ""
 
 
 def _said(ended: subprocess.CompletedProcess[bytes]) -> str:
@@ -96,8 +82,6 @@ def _environment(settings: list[tuple[str, str]]) -> dict[str, str]:
         **given,
         **author,
         "GIT_CONFIG_COUNT": str(len(settings)),
-        "GIT_TERMINAL_PROMPT": "0",
-        "LC_ALL": "C",
     }
 
 
@@ -134,16 +118,7 @@ def resolved(name: str) -> str:
 
 def _ask(*arguments: str) -> subprocess.CompletedProcess[bytes]:
     """Ask the repository in the current folder. That git is missing or hangs, is told as its own refusal."""
-    command = ["git", *arguments]
     try:
-        return subprocess.run(command, capture_output=True, timeout=30, check=False, env={**os.environ, "LC_ALL": "C"})
-    except FileNotFoundError:
-        return subprocess.CompletedProcess(command, 127, b"", b"git is not installed")
-    except subprocess.TimeoutExpired:
-        return subprocess.CompletedProcess(command, 124, b"", b"git did not answer within 30 s")
-
-
-def without_password(text: str) -> str:
-    """Also where the password has a slash or an @ that nobody escaped, or is a parameter of the URL."""
-    text = re.sub(r"://(?:[^/:\s]*:\S*|[^/@\s]+)@", "://***@", text)
-    return re.sub(r"(?<=password=)[^&\s]+", "***", text)
+        return call_git(arguments)
+    except GitUnavailable as error:
+        return subprocess.CompletedProcess(arguments, 127, b"", str(error).encode())

@@ -16,11 +16,11 @@ from typing import TYPE_CHECKING, Final
 
 from meshkit_chaos.clock import Clock
 from meshkit_chaos.errors import HistoryProblem, UsageError
+from meshkit_chaos.git import without_password
 from meshkit_chaos.history import branch, bucket
 from meshkit_chaos.history.branch import GitBranch
 from meshkit_chaos.history.bucket import BucketStore
 from meshkit_chaos.history.file_store import FileStore, FolderStore, Store
-from meshkit_chaos.history.git_command import without_password
 from meshkit_chaos.history.outage import NO_RETRY, Retry
 from meshkit_chaos.history.plain_reading import PlainHistory, read_plainly
 from meshkit_chaos.history.project_areas import AREAS, StoreArea, existing_area, in_index, register_in_index, require_identity

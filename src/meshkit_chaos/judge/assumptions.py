@@ -219,7 +219,11 @@ def _bit(record: Record, node: InjectNode, window: FaultWindow | None) -> Findin
         return _never_injected(record, node, window)
     seen = [(entry.seq, event) for entry, event in record.of(ev.EffectObserved) if event.node == node.id]
     evidence = (*window.seqs, *(seq for seq, _ in seen))
-    has_toll = window.fault in CATALOGUE and CATALOGUE[window.fault].toll is not None  # whether it bit is told at its end
+    if window.fault not in CATALOGUE:
+        sentence = f"the fault {window.fault} ({node.id}) is unknown here, so the run cannot be evaluated"
+        hint = "install its plug-in, or the version of meshkit-chaos that recorded the run"
+        return assumption(name, "inconclusive", sentence, evidence, hint=hint)
+    has_toll = CATALOGUE[window.fault].toll is not None  # whether it bit is told at its end
     if window.silences and not has_toll and (ended := _ended_early(record, window)):
         told = listed(f"{event.member} after {say(entry.t - window.injected)}: {event.detail}" for entry, event in ended)
         sentence = f"the fault ended early: {node.step.fault} ({node.id}) stopped affecting {told}"

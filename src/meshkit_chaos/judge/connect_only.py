@@ -39,7 +39,7 @@ def unless_connect_only(
     doubted = dataclasses.replace(record, samples=samples)
     same_states = [one.state for one in series_of(doubted, indicator)] == [one.state for one in series_of(record, indicator)]
     # A time would be measured from the thaw of a member that the probe never saw to be gone, so it is no evidence either.
-    if same_states or (objective.form == "stay" and judge(doubted).verdict == found.verdict):
+    if same_states or (objective.type.measures == "share" and judge(doubted).verdict == found.verdict):
         return found
     members = listed(dict.fromkeys(member for window in frozen for member in window.members))
     sentence = (

@@ -24,7 +24,7 @@ UNJUDGED: Final = "during a wait without a fault, which `stay` does not evaluate
 def with_idle_outage(record: Record, scenario: Scenario, objective: Objective, found: Finding) -> Finding:
     """``found`` is the objective's result. A pass gets a hint if the same limits were missed during such a wait."""
     indicator = next((one for one in scenario.indicators if one.name == objective.indicator), None)
-    only_stay = all(one.form == "stay" for one in scenario.objectives if one.indicator == objective.indicator)
+    only_stay = all(one.type.measures == "share" for one in scenario.objectives if one.indicator == objective.indicator)
     if found.verdict != "pass" or indicator is None or not only_stay or not (waits := idle_waits(record)):
         return found
     idle = judge_over(waits, record, objective, indicator)

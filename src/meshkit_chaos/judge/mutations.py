@@ -90,7 +90,7 @@ def mutants(record: Record, *, scenario: Scenario | None = None) -> Iterator[Mut
                 mutation=name,
                 verdict=finding.verdict,
                 sentence=finding.sentence,
-                must=name != "stays flat" or (objective.form != "stay" and objective.disturbance == "required"),
+                must=name != "stays flat" or (objective.type.measures == "time" and objective.disturbance == "required"),
             )
 
 
@@ -111,7 +111,7 @@ def _distorted(record: Record, objective: Objective, indicator: Indicator) -> It
 
 def _stretch(record: Record, objective: Objective) -> _Stretch | None:
     last = record.entries[-1].t + 1
-    if objective.form == "stay":
+    if objective.type.measures == "share":
         spans = [span for span in phase_spans(record) if span.phase == objective.during]
         return _Stretch(spans[0].start, spans[-1].end) if spans else None
     act = act_of(record, objective)
@@ -119,12 +119,12 @@ def _stretch(record: Record, objective: Objective) -> _Stretch | None:
 
 
 def _fault_began(record: Record, objective: Objective, whole: _Stretch) -> int:
-    act = act_of(record, objective) if objective.form != "stay" else ""
+    act = act_of(record, objective) if objective.type.measures == "time" else ""
     return whole.begin if isinstance(act, str) else act.since
 
 
 def _late(record: Record, objective: Objective, indicator: Indicator, whole: _Stretch) -> _Stretch | None:
-    act = act_of(record, objective) if objective.form != "stay" else ""
+    act = act_of(record, objective) if objective.type.measures == "time" else ""
     if isinstance(act, str) or objective.within is None:
         return None
     until = act.acknowledged + objective.within.ns + _LATE_ROUNDS * every_of(record, indicator)

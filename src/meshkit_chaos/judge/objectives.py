@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 from functools import partial
+from typing import assert_never
 
 from msgspec import structs
 
@@ -38,9 +39,13 @@ def judge_objective(record: Record, objective: Objective, scenario: Scenario) ->
         return finding(objective, "inconclusive", sentence)
 
     def judged(seen: Record) -> Finding:
-        if objective.form == "stay":
-            return judge_share(seen, objective, indicator)
-        return judge_time(seen, objective, indicator, scenario.objectives)
+        match objective.form:
+            case "converge" | "recover":
+                return judge_time(seen, objective, indicator, scenario.objectives)
+            case "stay":
+                return judge_share(seen, objective, indicator)
+            case _:
+                assert_never(objective.form)
 
     found = unless_handed_over(record, indicator, judged(record), judged)
     if found.verdict == "inconclusive":

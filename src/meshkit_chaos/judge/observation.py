@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
+from typing import assert_never
 
 from meshkit_chaos.indicators import IndicatorPoint
 from meshkit_chaos.journal import events as ev
@@ -65,7 +66,7 @@ def acts_of(record: Record, objective: Objective, objectives: Sequence[Objective
     first = act_of(record, objective)
     if isinstance(first, str):
         return (first,)
-    if objective.form == "recover":
+    if objective.type.starts_at == "revert":
         return (first, *_earlier_repetitions(first, tuple(windows.values())))
     counted = counted_from(objective, objectives or (objective,), tuple(windows))
     return (first, *(_injection(windows[node]) for node in counted if node != first.node))
@@ -73,11 +74,11 @@ def acts_of(record: Record, objective: Objective, objectives: Sequence[Objective
 
 def left_to_others(record: Record, objective: Objective, objectives: Sequence[Objective]) -> tuple[str, ...]:
     """The steps that a ``converge`` would judge if no ``recover`` or ``stay`` objective named them."""
-    if objective.form != "converge":
+    if objective.type.starts_at != "injection":
         return ()
     injected = tuple(window.node for window in sorted(struck(record), key=lambda window: window.intended))
     judged = counted_from(objective, objectives or (objective,), injected)
-    alone = counted_from(objective, [objective, *(one for one in objectives if one.form == "converge")], injected)
+    alone = counted_from(objective, [objective, *(one for one in objectives if one.type.starts_at == "injection")], injected)
     return tuple(dict.fromkeys(step_of(node) for node in alone if node not in judged))
 
 
@@ -103,7 +104,13 @@ def act_of(record: Record, objective: Objective) -> Act | str:
         chosen = sorted(windows, key=lambda window: window.intended)
         if not chosen:
             return "no fault was injected"
-    return _injection(chosen[0]) if objective.form == "converge" else _revert(chosen)
+    match objective.type.starts_at:
+        case "injection":
+            return _injection(chosen[0])
+        case "revert" | None:
+            return _revert(chosen)
+        case _:
+            assert_never(objective.type.starts_at)
 
 
 def _injection(window: FaultWindow) -> Act | str:
@@ -172,7 +179,9 @@ def _is_control(record: Record) -> bool:
 def later_acts(record: Record, act: Act, objective: Objective, objectives: Sequence[Objective]) -> LaterActs:
     """Our acts that can end the window of ``act``."""
     judges = [
-        one for one in objectives if one.indicator == objective.indicator and one.form != "stay" and not one.informational
+        one
+        for one in objectives
+        if one.indicator == objective.indicator and one.type.measures == "time" and not one.informational
     ]
     acts = (found for one in (objective, *judges) for found in acts_of(record, one, objectives))
     judged = {one.node for one in acts if not isinstance(one, str)}

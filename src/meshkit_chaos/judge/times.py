@@ -108,7 +108,7 @@ def _judge_from(
     answer, question, instants = found.answer, found.question, found.instants
     if isinstance(answer, NotSeen):
         return _not_seen(record, objective, indicator, act=act, answer=answer, points=points)
-    if objective.form == "converge" and answer.measurement.lo:
+    if objective.type.starts_at == "injection" and answer.measurement.lo:
         delay = undo_delay(record, act.acknowledged, act.acknowledged + answer.measurement.lo)
         answer = replace(answer, measurement=structs.replace(answer.measurement, lo=answer.measurement.lo - delay))
     relapsed = question.cut_short and any(point.state == "bad" and point.end > question.ended for point in points)
@@ -121,7 +121,7 @@ def _judge_from(
         since, until = answer.measurement.window
         values = bad_values((point for point in points if point.start >= since and point.end <= until), indicator)
         result = structs.replace(result, hint="; ".join(filter(None, [values, result.hint])))
-    if objective.form == "converge" and indicator.kind == "state" and result.verdict != "fail":
+    if objective.type.starts_at == "injection" and indicator.kind == "state" and result.verdict != "fail":
         result = structs.replace(result, sentence=result.sentence + _healed_by_undo(record, act, answer.measurement, instants))
     if result.verdict == "pass" and act.ready:
         result = _with_readiness(

@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import io
 import json
-import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 from email.utils import parsedate_to_datetime
@@ -21,6 +20,7 @@ from meshkit_chaos.clock import Clock
 from meshkit_chaos.measure.access import Door
 from meshkit_chaos.measure.proxies import HINT, Passage
 from meshkit_chaos.measure.source import NoAnswer
+from meshkit_chaos.retry_after import retry_after_seconds
 from meshkit_chaos.slo import Duration
 
 LARGEST_ANSWER: Final = 64 * 2**20
@@ -104,14 +104,8 @@ class Exchange:
 
     def _wait(self, told: str) -> Duration | None:
         """How long a ``Retry-After`` asks for: seconds, or a date."""
-        told = told.strip()
-        if re.fullmatch(r"\d{1,9}", told):
-            return Duration.of_seconds(min(int(told), _LONGEST_WAIT_S))
-        try:
-            until = parsedate_to_datetime(told).timestamp()
-        except (ValueError, TypeError, OverflowError):
-            return None
-        return Duration.of_seconds(min(max(0.0, until - self._clock.wall_ns() / 10**9), _LONGEST_WAIT_S))
+        seconds = retry_after_seconds(told, self._clock)
+        return None if seconds is None else Duration.of_seconds(min(seconds, _LONGEST_WAIT_S))
 
     def _quoted(self, text: str) -> str:
         """A server's words on one line, short, and without our secrets."""

@@ -9,12 +9,13 @@ one says how many are not shown.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
-from typing import Final, Literal
+from collections.abc import Iterator
+from typing import Final
 
 from meshkit_chaos.judge.phrases import counted
 from meshkit_chaos.judge.verdict import InvocationVerdict, Repetition
-from meshkit_chaos.pipelines.settings import Platform
+from meshkit_chaos.pipelines.platforms.platform import Level
+from meshkit_chaos.pipelines.platforms.table import PLATFORMS
 from meshkit_chaos.report.escape import clipped, one_line
 from meshkit_chaos.report.wording import URGENCY, WORD
 
@@ -22,16 +23,15 @@ MOST: Final = 10
 SUMMARY_BYTES: Final = 1_000_000
 """GitHub drops a whole summary above 1 MiB."""
 _LONGEST: Final = 1_000
-Level = Literal["error", "warning"]
 
 
-def announcements(invocation: InvocationVerdict, *, to: Platform) -> str:
+def announcements(invocation: InvocationVerdict, *, to: str) -> str:
     """Whole lines: an error for every scenario that did not pass, a warning for every flaky pass, a notice for nothing else.
 
     An invocation that passed without any says nothing. One that did not pass always says at least one error.
     """
-    line = _LINES[to]
-    return "".join(f"{line(level, text)}\n" for level, text in _said(invocation))
+    line = PLATFORMS[to].annotation
+    return "".join(f"{line(level, clipped(one_line(text), _LONGEST))}\n" for level, text in _said(invocation))
 
 
 def _said(invocation: InvocationVerdict) -> Iterator[tuple[Level, str]]:
@@ -58,21 +58,3 @@ def _within(texts: list[str]) -> list[str]:
     if len(texts) <= MOST:
         return texts
     return [*texts[: MOST - 1], f"and {counted(len(texts) - MOST + 1, 'more scenario')}: see the summary"]
-
-
-def _github(level: Level, text: str) -> str:
-    flat = clipped(one_line(text), _LONGEST)
-    return f"::{level} title=meshkit-chaos::{flat.replace('%', '%25')}"
-
-
-def _azure(level: Level, text: str) -> str:
-    flat = clipped(one_line(text), _LONGEST)
-    return f"##vso[task.logissue type={level}]{flat.replace('%', '%AZP25')}"
-
-
-_LINES: Final[dict[Platform, Callable[[Level, str], str]]] = {"github": _github, "azure": _azure}
-
-
-def summary_upload(path: str) -> str:
-    """The line by which Azure shows a Markdown file on the run's page."""
-    return f"##vso[task.uploadsummary]{path}\n"

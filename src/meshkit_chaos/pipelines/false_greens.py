@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from meshkit_chaos.errors import Problem
+from meshkit_chaos.pipelines.artifact_names import reused_artifact_names
 from meshkit_chaos.pipelines.definition import Definition, Job, PipelineStep, text_of
 from meshkit_chaos.pipelines.foreign_code import foreign_code
 from meshkit_chaos.pipelines.job_roles import (
@@ -19,7 +20,6 @@ from meshkit_chaos.pipelines.job_roles import (
     EVEN_AFTER_FAILURE,
     EXPORT,
     always_runs,
-    called,
     calls_of,
     does,
     is_gate,
@@ -32,7 +32,7 @@ from meshkit_chaos.pipelines.job_roles import (
     problem_at,
     tells,
 )
-from meshkit_chaos.pipelines.lost_work import lost_work, release_condition
+from meshkit_chaos.pipelines.platforms.table import PLATFORMS
 from meshkit_chaos.pipelines.scripts import swallowed
 
 _KEEPERS: Final = ("actions/upload-artifact", "PublishPipelineArtifact", "PublishBuildArtifacts", "PublishTestResults")
@@ -53,14 +53,15 @@ def false_greens(definition: Definition) -> tuple[Problem, ...]:
         *_not_always(definition),
         *_not_told(definition),
         *_not_shown(definition),
-        *lost_work(definition),
+        *reused_artifact_names(definition),
+        *PLATFORMS[definition.platform].own_problems(definition),
         *foreign_code(definition),
     ]
     return tuple(sorted(set(found), key=lambda problem: (problem.line, problem.column, problem.rule)))
 
 
 def _tolerated(definition: Definition) -> Iterator[Problem]:
-    key = "continueOnError" if definition.platform == "azure" else "continue-on-error"
+    key = PLATFORMS[definition.platform].tolerance_key
     for job in definition.jobs:
         judging = [step for step in job.steps if judges(step)]
         tolerant = job.tolerant is not None and text_of(job.tolerant) != "false" and not only_shows(job)
@@ -90,10 +91,7 @@ def _swallowed(definition: Definition, step: PipelineStep) -> Iterator[Problem]:
     shell = step.shell.split(" ")[0]
     if shell not in ("", "bash", "sh"):
         return
-    github = definition.platform == "github"
-    custom = "{0}" in step.shell
-    errexit = github and (not custom or re.search(r"\s-\w*e", step.shell) is not None)
-    pipefail = github and (step.shell == "bash" or "pipefail" in step.shell)
+    errexit, pipefail = PLATFORMS[definition.platform].shell_options(step)
     for found in swallowed(text_of(step.script), errexit=errexit, pipefail=pipefail):
         written = found.call.line.text[found.call.start :].split("  ")[0].rstrip()
         place = place_inside(
@@ -128,7 +126,7 @@ def _missing_results(definition: Definition) -> Iterator[Problem]:
 
 
 def _skipped_gates(definition: Definition) -> Iterator[Problem]:
-    word = "condition" if definition.platform == "azure" else "if"
+    word = PLATFORMS[definition.platform].condition_key
     for job in definition.jobs:
         if not is_gate(job):
             continue
@@ -165,18 +163,18 @@ def _ignored_gates(definition: Definition) -> Iterator[Problem]:
         text = text_of(job.condition)
         if not EVEN_AFTER_FAILURE.search(text) and "failure()" not in text:
             continue
-        azure = definition.platform == "azure"
-        hint = f"condition: eq(dependencies.{min(asked)}.result, 'Succeeded')" if azure else release_condition(job, gates)
+        platform = PLATFORMS[definition.platform]
+        hint = platform.release_condition(job, gates)
         if not all(re.search(rf"\b(?:needs|dependencies)\.{re.escape(gate)}\.result\b", text) for gate in asked):
             told = f"{job.id} runs regardless of the result of {', '.join(sorted(asked))}"
             yield problem_at(definition, place_of(job.condition), "gate-ignored", told, hint)
-        elif not azure and not all(f"needs.{gate}.outputs.open" in text for gate in asked if called(gates[gate])):
+        elif not all(f"needs.{gate}.outputs.open" in text for gate in asked if platform.can_succeed_undecided(gates[gate])):
             told = f"{job.id} also runs when {min(asked)} did not reach a decision"
             yield problem_at(definition, place_of(job.condition), "gate-ignored", told, hint)
 
 
 def _not_always(definition: Definition) -> Iterator[Problem]:
-    word = "condition" if definition.platform == "azure" else "if"
+    word = PLATFORMS[definition.platform].condition_key
     for job in definition.jobs:
         running = [step for step in job.steps if any(call.does("run") for call in calls_of(step))]
         if not running:
@@ -206,7 +204,7 @@ def _not_told(definition: Definition) -> Iterator[Problem]:
     """Jobs that tell, and are skipped when what they would tell of failed. A condition that also asks for something else than
     success is the author's choice: of what is not kept, nobody need be told.
     """
-    word = "condition" if definition.platform == "azure" else "if"
+    word = PLATFORMS[definition.platform].condition_key
     for job in definition.jobs:
         if not tells(job) or text_of(job.node.child("template")):
             continue  # Azure's template has its own condition
@@ -233,7 +231,7 @@ def _told_behind_a_failure(definition: Definition, job: Job, word: str) -> Itera
 
 def _not_shown(definition: Definition) -> Iterator[Problem]:
     """Jobs that write or deploy the dashboard, and are skipped when what it would show failed."""
-    word = "condition" if definition.platform == "azure" else "if"
+    word = PLATFORMS[definition.platform].condition_key
     exporting = {job.id for job in definition.jobs if does(job, EXPORT)}
     for job in definition.jobs:
         deploys = any(step.text("uses").startswith(DEPLOYS) for step in job.steps) and exporting & set(job.needs)

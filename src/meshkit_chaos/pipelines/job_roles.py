@@ -12,7 +12,7 @@ from dataclasses import replace
 from typing import Final
 
 from meshkit_chaos.errors import Problem
-from meshkit_chaos.pipelines.definition import Definition, Job, PipelineStep, below, text_of
+from meshkit_chaos.pipelines.definition import Definition, Job, PipelineStep, text_of
 from meshkit_chaos.pipelines.rules import RULES
 from meshkit_chaos.pipelines.scripts import ToolCall, calls
 from meshkit_chaos.scenario.yaml_positions import Node
@@ -57,7 +57,7 @@ def linked(definitions: Sequence[Definition]) -> tuple[Definition, ...]:
             replace(one, jobs=tuple(replace(job, calls_gate=_file_name(called(job)) in gates) for job in one.jobs))
             for one in definitions
         ]
-        found = {_file_name(one.path) for one in definitions if _can_be_called(one) and any(is_gate(job) for job in one.jobs)}
+        found = {_file_name(one.path) for one in definitions if one.reusable and any(is_gate(job) for job in one.jobs)}
         if found <= gates:
             return tuple(definitions)
         gates |= found
@@ -66,10 +66,6 @@ def linked(definitions: Sequence[Definition]) -> tuple[Definition, ...]:
 def for_enterprise(definition: Definition) -> bool:
     """Whether it, or a file beside it, is for a GitHub Enterprise Server, which does not know ``queue`` either."""
     return definition.enterprise or any(_FOR_SERVERS.search(line) for line in definition.lines)
-
-
-def _can_be_called(definition: Definition) -> bool:
-    return definition.platform == "azure" or below(definition.root, "on", "workflow_call") is not None
 
 
 def _file_name(path: str) -> str:

@@ -9,7 +9,8 @@ from __future__ import annotations
 import re
 from typing import Annotated, Final
 
-from meshkit_chaos.pipelines.settings import Cluster, Platform, is_path, is_runner
+from meshkit_chaos.pipelines.platforms.table import PLATFORMS
+from meshkit_chaos.pipelines.settings import Cluster, is_path, is_runner
 from meshkit_chaos.scenario.admission import Loaded, admitted, loaded, without_echoes
 from meshkit_chaos.scenario.findings import At, Findings
 from meshkit_chaos.scenario.grammar_marks import Field
@@ -49,7 +50,7 @@ class MatrixText(Strict):
     )
 
 
-def load_matrix(data: bytes, *, path: str, platform: Platform | None = None) -> Loaded[tuple[Cluster, ...]]:
+def load_matrix(data: bytes, *, path: str, platform: str | None = None) -> Loaded[tuple[Cluster, ...]]:
     """Read and lint the clusters. ``platform``: where they are to run, if that is known."""
     composed = compose(data, path=path)
     if composed.root is None:
@@ -73,7 +74,7 @@ def _cluster(text: ClusterText) -> Cluster:
     )
 
 
-def _lint(clusters: list[ClusterText], platform: Platform | None, *, at: At) -> None:
+def _lint(clusters: list[ClusterText], platform: str | None, *, at: At) -> None:
     files = {name for one in clusters for name in one.secret_files or ()}
     lines: dict[str, int] = {}
     for number, one in enumerate(clusters):
@@ -89,9 +90,9 @@ def _lint(clusters: list[ClusterText], platform: Platform | None, *, at: At) -> 
         _lint_secrets(one.secret_files or [], files=set(), at=here.below("secret_files"))
 
 
-def _lint_runner(labels: list[str], platform: Platform | None, *, at: At) -> None:
-    if platform == "azure" and len(labels) > 1:
-        at.say("MC014", f"{len(labels)} pools are listed", hint="an Azure job runs in a single pool")
+def _lint_runner(labels: list[str], platform: str | None, *, at: At) -> None:
+    if platform and len(labels) > 1 and (hint := PLATFORMS[platform].single_runner_hint):
+        at.say("MC014", f"{len(labels)} pools are listed", hint=hint)
     for number, label in enumerate(labels):
         if not is_runner(label):
             message = f"{label!r} cannot be used in a pipeline"

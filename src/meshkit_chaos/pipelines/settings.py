@@ -8,15 +8,12 @@ from __future__ import annotations
 
 import re
 from math import ceil
-from typing import Final, Literal
+from typing import Final
 
 from msgspec import Struct
 
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.slo import Duration
-
-Platform = Literal["github", "azure"]
-PLATFORMS: Final[tuple[Platform, ...]] = ("github", "azure")
 
 _PATH: Final = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.-]*(?:/[A-Za-z0-9_][A-Za-z0-9_.-]*)*")
 _WORD: Final = re.compile(r"[A-Za-z0-9_.:*?\[\]-]+")

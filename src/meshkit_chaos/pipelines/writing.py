@@ -9,59 +9,26 @@ from __future__ import annotations
 import importlib.resources
 import json
 from functools import cache
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from meshkit_chaos import __version__
 from meshkit_chaos.pipelines.pins import PINS
-from meshkit_chaos.pipelines.settings import PipelineSettings, Platform
+from meshkit_chaos.pipelines.platforms.table import PLATFORMS
+from meshkit_chaos.pipelines.settings import PipelineSettings
 
 if TYPE_CHECKING:
     from jinja2 import Environment
 
-_PLACES: Final[dict[Platform, dict[str, str]]] = {
-    "github": {
-        "nightly.yml.j2": ".github/workflows/chaos-nightly.yml",
-        "on-demand.yml.j2": ".github/workflows/chaos-on-demand.yml",
-        "release-gate.yml.j2": ".github/workflows/chaos-release-gate.yml",
-        "pull-request.yml.j2": ".github/workflows/chaos-pull-request.yml",
-        "recover.yml.j2": ".github/workflows/chaos-recover.yml",
-        "setup.yml.j2": ".github/actions/chaos-setup/action.yml",
-    },
-    "azure": {
-        "nightly.yml.j2": "azure-pipelines/chaos-nightly.yml",
-        "on-demand.yml.j2": "azure-pipelines/chaos-on-demand.yml",
-        "release-gate.yml.j2": "azure-pipelines/chaos-release-gate.yml",
-        "pull-request.yml.j2": "azure-pipelines/chaos-pull-request.yml",
-        "recover.yml.j2": "azure-pipelines/chaos-recover.yml",
-        "run-steps.yml.j2": "azure-pipelines/chaos-run-steps.yml",
-        "setup.yml.j2": "azure-pipelines/chaos-setup.yml",
-    },
-}
-_FOR_TELLING: Final[dict[Platform, dict[str, str]]] = {
-    "github": {
-        "tell.yml.j2": ".github/workflows/chaos-tell.yml",
-        "watch.yml.j2": ".github/workflows/chaos-watch.yml",
-    },
-    "azure": {
-        "tell.yml.j2": "azure-pipelines/chaos-tell.yml",
-        "watch.yml.j2": "azure-pipelines/chaos-watch.yml",
-    },
-}
-"""Only for who has routes."""
-_FOR_COMPARING: Final[dict[Platform, dict[str, str]]] = {
-    "github": {
-        "compare.yml.j2": ".github/workflows/chaos-compare.yml",
-        "compare-comment.yml.j2": ".github/workflows/chaos-compare-comment.yml",
-    },
-    "azure": {"compare.yml.j2": "azure-pipelines/chaos-compare.yml"},
-}
 
-
-def definitions(platform: Platform, settings: PipelineSettings) -> dict[str, str]:
+def definitions(platform: str, settings: PipelineSettings) -> dict[str, str]:
     """The text of every file of a platform, by its path from the repository's root."""
     environment = _environment()
-    places = _PLACES[platform] | (_FOR_TELLING[platform] if settings.routes else {})
-    places |= _FOR_COMPARING[platform] if settings.compare else {}
+    ci = PLATFORMS[platform]
+    places = {
+        **ci.templates,
+        **(ci.notification_templates if settings.routes else {}),
+        **(ci.comparison_templates if settings.compare else {}),
+    }
     return {
         place: environment.get_template(f"{platform}/{name}").render(
             settings=settings, pin=PINS, install=settings.install or _to_fill_in(places["setup.yml.j2"])
@@ -92,7 +59,7 @@ def _environment() -> Environment:
     folder = importlib.resources.files("meshkit_chaos") / "pipelines" / "templates"
     texts = {
         f"{platform}/{file.name}": file.read_text(encoding="utf-8")
-        for platform in _PLACES
+        for platform in PLATFORMS
         for file in (folder / platform).iterdir()
         if file.name.endswith(".j2")
     }

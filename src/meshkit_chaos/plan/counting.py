@@ -19,7 +19,7 @@ def counted_from(objective: Objective, objectives: Sequence[Objective], injected
     """
     others = [other for other in objectives if other.indicator == objective.indicator]
     named = {other.after for other in others if other.after is not None}
-    owners = {_own_step(other, injected) for other in others if other.form == "converge"}
+    owners = {_own_step(other, injected) for other in others if other.type.starts_at == "injection"}
     own = _own_step(objective, injected)
     owner: str | None = None
     counted = []

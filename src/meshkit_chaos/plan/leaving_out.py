@@ -46,7 +46,7 @@ def _undone_last(plan: Plan) -> Iterator[Node]:
     held = [node.id for node in plan.nodes if isinstance(node, InjectNode) and node.id not in reverted]
     if not held:
         return
-    watched = [objective.observed_for for objective in plan.scenario.objectives if objective.form == "converge"]
+    watched = [objective.observed_for for objective in plan.scenario.objectives if objective.type.starts_at == "injection"]
     lasting = max(watched, default=Duration(0)) + plan.round_every * _ROUNDS
     last = "left-out.watched"
     yield HoldNode(id=last, after=tuple(node.id for node in plan.nodes), lasting=lasting)

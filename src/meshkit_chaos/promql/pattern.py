@@ -1,19 +1,13 @@
-"""Regular expressions of label matchers: RE2 syntax, fully anchored, in time linear in the text.
-
-Takes a pattern; gives a ``Pattern`` that matches whole values. Refuses, with a ``PatternError`` that names the construct, what
-RE2 does not have (lookaround, backreferences, possessive repeats) and the few things it has that this has not (``\\p`` classes,
-``\\C``, ``\\Q``). No backtracking engine is involved, so no pattern can take more than (pattern size × text length) steps.
-"""
+"""The regular expressions of label matchers. As in Prometheus, they use RE2, are fully anchored, and match in linear time."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from typing import Any
 
-from meshkit_chaos.promql.pattern_machine import PatternMatching, PatternProgram, assemble
-from meshkit_chaos.promql.pattern_syntax import read
-from meshkit_chaos.promql.pattern_tree import PatternError
 
-__all__ = ["Pattern", "PatternError"]
+class PatternError(ValueError):
+    """The text is not a valid RE2 pattern."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -21,24 +15,28 @@ class Pattern:
     """A compiled pattern. ``.`` matches a newline too, as in Prometheus since version 3."""
 
     text: str
-    program: PatternProgram = field(compare=False, repr=False)
-    names: tuple[str, ...] = ()
+    regex: Any = field(compare=False, repr=False)
 
     @classmethod
     def compile(cls, text: str) -> Pattern:
-        """Read a pattern. Raises PatternError."""
-        tree, names = read(text)
-        return cls(text, assemble(tree, groups=len(names)), names)
+        """Compile a pattern. Raises PatternError."""
+        import re2  # noqa: PLC0415  # most queries have no pattern
+
+        options = re2.Options()
+        options.dot_nl, options.log_errors = True, False
+        try:
+            return cls(text, re2.compile(_encode(text), options))
+        except re2.error as error:
+            reason = error.args[0].decode(errors="replace") if isinstance(error.args[0], bytes) else str(error)
+            raise PatternError(f"{reason} (the syntax is RE2, without lookaround and backreferences)") from None
 
     def matches(self, value: str) -> bool:
-        return PatternMatching(self.program).groups(value, capture=False) is not None
+        return self.regex.fullmatch(_encode(value)) is not None
 
     def groups(self, value: str) -> tuple[str, ...] | None:
-        """The whole match and each group (empty where it took no part), or None where the value does not match."""
-        spans = PatternMatching(self.program).groups(value, capture=True)
-        if spans is None:
-            return None
-        return tuple(value[start:end] if start >= 0 <= end else "" for start, end in spans)
+        """Return the whole match and each group (empty if it did not take part), or None if the value does not match."""
+        match = self.regex.fullmatch(_encode(value))
+        return None if match is None else (value, *(group.decode(errors="replace") for group in match.groups(b"")))
 
     def expand(self, template: str, groups: tuple[str, ...]) -> str:
         """Fill ``$1``, ``${1}``, ``$name``, ``${name}`` and ``$$``, as Go's regexp does; an unknown group is empty."""
@@ -59,7 +57,12 @@ class Pattern:
     def _group(self, name: str, groups: tuple[str, ...]) -> str:
         if name.isascii() and name.isdigit():
             return groups[int(name)] if len(name) < 6 and int(name) < len(groups) else ""
-        return groups[self.names.index(name) + 1] if name in self.names else ""
+        number = self.regex.groupindex.get(_encode(name))
+        return "" if number is None else groups[number]
+
+
+def _encode(text: str) -> bytes:
+    return text.encode(errors="replace")  # RE2 would raise an error for a lone surrogate
 
 
 def _reference(text: str) -> tuple[str, str]:

@@ -39,9 +39,10 @@ class Minded:
 
 
 @contextlib.contextmanager
-def minded() -> Iterator[Minded]:
+def minded(*, quiet: bool = False) -> Iterator[Minded]:
     """Hear signals from here on. Only a process's main thread can; in any other one they stay whose they were."""
     mine = Minded()
+    mine.quiet = quiet
     with _handled(mine):
         yield mine
 

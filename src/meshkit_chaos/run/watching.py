@@ -25,7 +25,7 @@ def _converged(plan: Plan, injected: Mapping[str, int]) -> int:
     instants = [
         injected[node] + objective.observed_for.ns
         for objective in objectives
-        if objective.form == "converge"
+        if objective.type.starts_at == "injection"
         for node in counted_from(objective, objectives, in_order)[-1:]
     ]
     return max(instants, default=0)
@@ -42,7 +42,7 @@ def good_enough_from(plan: Plan, injected: Mapping[str, int], reverted: Mapping[
 
     None where more rounds could tell more: of a share or a count, or where others scrape.
     """
-    if plan.sample_lag.ns or any(objective.form not in ("converge", "recover") for objective in plan.scenario.objectives):
+    if plan.sample_lag.ns or any(objective.type.measures != "time" for objective in plan.scenario.objectives):
         return None
     asked = max(_converged(plan, injected), _recovered(plan, reverted))
     return max(asked, now + _margin(plan)) if asked > now else None
@@ -52,7 +52,7 @@ def tolerated(plan: Plan) -> dict[str, int]:
     """By indicator, how long an outage that is still going on must be watched to know whether ``stay`` tolerates it."""
     longest: dict[str, int] = {}
     for objective in plan.scenario.objectives:
-        if objective.form == "stay" and (objective.tolerate is None or objective.tolerate.ns):
+        if objective.type.measures == "share" and (objective.tolerate is None or objective.tolerate.ns):
             watched = (objective.tolerate.ns if objective.tolerate else 0) + _margin(plan)
             longest[objective.indicator] = max(watched, longest.get(objective.indicator, 0))
     return longest
@@ -61,7 +61,7 @@ def tolerated(plan: Plan) -> dict[str, int]:
 def after_undo(plan: Plan, last_good: Mapping[str, int], undos: Iterable[int]) -> dict[str, int]:
     """By indicator, how long to watch an outage that an undo may have caused. It counts only if it never ends."""
     since = min(undos, default=None)
-    timed = (one.indicator for one in plan.scenario.objectives if one.form == "converge" or one.after is not None)
+    timed = (one.indicator for one in plan.scenario.objectives if one.type.starts_at == "injection" or one.after is not None)
     recent = (name for name in timed if since is not None and last_good.get(name, 0) >= since - _margin(plan))
     return dict.fromkeys(recent, plan.scenario.rollback.within.ns)
 
@@ -71,7 +71,7 @@ def _recovered(plan: Plan, reverted: Mapping[str, int]) -> int:
     instants = [
         max(_of_step(reverted, objective.after), default=last) + objective.observed_for.ns
         for objective in plan.scenario.objectives
-        if objective.form == "recover"
+        if objective.type.starts_at == "revert"
     ]
     return max(instants, default=0)
 

@@ -52,8 +52,8 @@ def _lint_blind(counting: list[Objective], at: At, *, quiet: bool) -> None:
             "the verdict depends only on objectives for the baseline phase, so the scenario passes whatever the fault does"
         )
         at.say("MC108", message, hint="add an objective that covers the fault: {converge: …, within: 5s}")
-    elif all(objective.disturbance == "optional" for objective in counting if objective.form != "stay") and not any(
-        objective.form == "stay" and objective.during != "baseline" for objective in counting
+    elif all(objective.disturbance == "optional" for objective in counting if objective.type.measures == "time") and not any(
+        objective.type.measures == "share" and objective.during != "baseline" for objective in counting
     ):
         message = "every objective that decides the verdict can pass without detecting the fault"
         hint = (

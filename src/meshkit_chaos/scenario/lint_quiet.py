@@ -20,12 +20,12 @@ def lint_quiet(draft: Draft) -> None:
         )
     for number, objective in enumerate(draft.scenario.objectives):
         if reason := _pointless(objective):
-            at = draft.at.below("objectives", number, "during" if objective.form == "stay" else objective.form)
+            at = draft.at.below("objectives", number, "during" if objective.type.measures == "share" else objective.form)
             at.say("MC109", f"{reason}, but scenario {draft.scenario.id} has no fault", hint=_HINT % objective.indicator)
 
 
 def _pointless(objective: Objective) -> str:
-    if objective.form != "stay":
+    if objective.type.measures == "time":
         return f"`{objective.form}` is measured from a fault"
     if objective.during in ("inject", "revert"):
         return f"`during: {objective.during}` needs a fault"

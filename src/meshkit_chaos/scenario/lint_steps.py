@@ -279,7 +279,9 @@ def _lint_timeout(draft: Draft) -> None:
 
 def least_duration(scenario: Scenario) -> Duration:
     """The time that a run takes even if nothing has to be waited for: baseline, holds, waits, observation."""
-    watched = max((found.observed_for for found in scenario.objectives if found.form == "recover"), default=Duration(0))
+    watched = max(
+        (found.observed_for for found in scenario.objectives if found.type.starts_at == "revert"), default=Duration(0)
+    )
     return scenario.steady_state.lasting + _lasting(scenario.steps) + watched
 
 

@@ -86,7 +86,9 @@ def load_environment(data: bytes, *, path: str) -> Loaded[EnvironmentDescription
     if composed.root is None:
         return loaded(None, composed.problems)
     findings = Findings(path, composed.root)
-    grammar, written = grammar_for(composed.root.data, At(findings, ()))
+    if (chosen := grammar_for(composed.root.data, At(findings, ()))) is None:
+        return loaded(None, findings.problems)
+    grammar, written = chosen
     text, problems = admitted(grammar, written, root=composed.root, path=path)
     value = None
     if text is not None:

@@ -6,12 +6,16 @@ import re
 from collections.abc import Mapping
 
 from meshkit_chaos.faults import CATALOGUE, Aim, Fault, Parameter, ParameterValue, meant, nearest
+from meshkit_chaos.faults.catalogue import plugin_error
 from meshkit_chaos.scenario.findings import At
 
 
 def fault_parameters(kind: str, given: Mapping[str, ParameterValue], *, at: At) -> dict[str, ParameterValue]:
     """The parameters of a step; ``at`` is the step."""
     fault = CATALOGUE.get(kind)
+    if broken := plugin_error(kind):
+        at.below("fault").say("MC143", broken.message, hint=broken.hint)
+        return {}
     if fault is None:
         near = nearest(kind)
         hint = f"did you mean {near}?" if near else f"known faults: {', '.join(CATALOGUE)}"

@@ -303,6 +303,12 @@ _TABLE: Final = (
         bad="probe: {tcp: {address: …}}  # in a scenario with `fault: pause`",
         good='probe: {tcp: {address: …, send: "PING\\r\\n", expect: PONG}}',
     ),
+    Rule(
+        id="MC143", name="broken-plugin",
+        reason="The file names a fault, an environment kind or a channel of an installed plug-in, but the plug-in cannot be "
+        "loaded. Fix or upgrade its package.",
+        bad="- fault: hung-restart  # its package fails on import", good="- fault: hung-restart  # its package works",
+    ),
     *RULES_OF_OTHERS,
 )  # fmt: skip
 

@@ -18,11 +18,12 @@ from msgspec import Struct
 
 from meshkit_chaos import promql
 from meshkit_chaos.faults import CATALOGUE, nearest
+from meshkit_chaos.faults.catalogue import plugin_error
 from meshkit_chaos.scenario.grammar_objectives import ObservedPhase
 from meshkit_chaos.scenario.grammar_values import IDENTIFIER
 from meshkit_chaos.scenario.insertion import quoted
 from meshkit_chaos.scenario.near_names import close_names
-from meshkit_chaos.slo import Band, Duration, Ratio
+from meshkit_chaos.slo import Band, Duration, Form, Ratio
 
 _TAIL: Final = re.compile(
     r"(?s)(?P<what>.+?)\s+(?:within\s+(?P<within>\S+)(?P<revert>\s+of\s+the\s+revert)?|during\s+(?P<phase>\S+))\s*"
@@ -40,7 +41,7 @@ _TARGET_EXPECTED: Final = "expected role=NAME, not_role=NAME, names=A,B, count=N
 class Demand(Struct, frozen=True, kw_only=True):
     """One objective. ``query`` and ``band`` are None where ``indicator`` names one that the document has."""
 
-    form: str
+    form: Form
     indicator: str
     query: str | None = None
     band: Band | None = None
@@ -98,7 +99,7 @@ def read_demand(text: str, known: Mapping[str, tuple[str, Band] | None]) -> Dema
     found = _TAIL.fullmatch(text.strip())
     if found is None:
         raise ValueError(f"{text!r} has neither `within` nor `during`; {_EXPECTED}")
-    form = "stay" if found["phase"] else "recover" if found["revert"] else "converge"
+    form: Form = "stay" if found["phase"] else "recover" if found["revert"] else "converge"
     within = Duration.parse(found["within"]) if found["within"] else None
     if found["phase"] and found["phase"] not in get_args(ObservedPhase):
         raise ValueError(f"{found['phase']!r} is not a phase; expected one of {', '.join(get_args(ObservedPhase))}")
@@ -181,6 +182,8 @@ def read_fault(kind: str) -> str:
     """The fault, if there is one of that name."""
     if kind in CATALOGUE:
         return kind
+    if broken := plugin_error(kind):
+        raise broken
     near = nearest(kind)
     raise ValueError(
         f"there is no fault {kind!r}; " + (f"did you mean {near!r}?" if near else f"known: {', '.join(CATALOGUE)}")

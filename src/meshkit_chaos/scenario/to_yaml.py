@@ -8,7 +8,7 @@ default is written, and only the indicators that something refers to. Whoever pr
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any, Final
+from typing import Any, Final, assert_never
 
 import yaml
 
@@ -175,18 +175,17 @@ def _prerequisite(need: Prerequisite) -> Keys:
 
 def _objective(objective: Objective) -> Keys:
     keys: Keys = {objective.form: objective.indicator}
-    form = "stay" if objective.form == "stay" else objective.form
-    keys |= _unless(f"{form}-{objective.indicator}", id=objective.id)
-    if objective.form == "stay":
-        keys |= _given(during=objective.during, tolerate=_text(objective.tolerate)) | _unless(
-            "0%", allowed=str(objective.allowed)
-        )
-    else:
-        keys |= _given(within=_text(objective.within), after=objective.after, onset_within=_text(objective.onset_within))
-        keys |= _unless(str(usual(Objective.settle)), settle=str(objective.settle)) | _unless(
-            "required", disturbance=objective.disturbance
-        )
-        keys |= _unless("counted", flaps=objective.flaps)
+    keys |= _unless(f"{objective.form}-{objective.indicator}", id=objective.id)
+    match objective.form:
+        case "converge" | "recover":
+            keys |= _given(within=_text(objective.within), after=objective.after, onset_within=_text(objective.onset_within))
+            keys |= _unless(str(usual(Objective.settle)), settle=str(objective.settle))
+            keys |= _unless("required", disturbance=objective.disturbance) | _unless("counted", flaps=objective.flaps)
+        case "stay":
+            keys |= _given(during=objective.during, tolerate=_text(objective.tolerate))
+            keys |= _unless("0%", allowed=str(objective.allowed))
+        case _:
+            assert_never(objective.form)
     return keys | _unless(False, informational=objective.informational)
 
 

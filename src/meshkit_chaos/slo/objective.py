@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from typing import Literal
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from typing import Final, Literal
 
 from msgspec import Struct
 
@@ -43,6 +45,23 @@ class Indicator(Struct, frozen=True, kw_only=True):
         return f"series returned by the alert ({self.query})" if self.alert else self.query
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ObjectiveType:
+    """What the planner, the engine, lint and reports need to know about one type of objective.
+
+    Code asks these fields and never compares ``Objective.form`` with a name, so a new type cannot be mistaken for another one.
+    """
+
+    measures: Literal["time", "share"]
+    """A recovery time, or the share of a phase in which the indicator was bad."""
+    starts_at: Literal["injection", "revert"] | None
+    """The event from which the time is measured; None for a share."""
+    describe: Callable[[Objective], str]
+    """Returns what the objective requires, as ``plan`` prints it."""
+    example: str
+    """An objective on the indicator ``one-leader``. A test lints it, runs it and writes it back."""
+
+
 class Objective(Struct, frozen=True, kw_only=True):
     """What is demanded of one indicator.
 
@@ -68,8 +87,41 @@ class Objective(Struct, frozen=True, kw_only=True):
     informational: bool = False
 
     @property
+    def type(self) -> ObjectiveType:
+        return OBJECTIVE_TYPES[self.form]
+
+    @property
     def observed_for(self) -> Duration:
         """How long after its instant the indicator must be watched: ``max(within, onset_within) + settle``."""
         if self.within is None:
             return Duration(0)
         return max(self.within, self.onset_within or Duration(0)) + self.settle
+
+
+def _describe_converge(objective: Objective) -> str:
+    return (
+        f"{objective.indicator} recovers within {objective.within} of {objective.after or 'the first injection'}, and stays "
+        f"good for {objective.settle}"
+    )
+
+
+def _describe_recover(objective: Objective) -> str:
+    revert = f"the revert of {objective.after}" if objective.after else "the revert"
+    return f"{objective.indicator} recovers within {objective.within} of {revert}, and stays good for {objective.settle}"
+
+
+def _describe_stay(objective: Objective) -> str:
+    return f"{objective.indicator} stays good during {objective.during} (may be bad for {objective.allowed} of the time)"
+
+
+OBJECTIVE_TYPES: Final[Mapping[Form, ObjectiveType]] = {
+    "converge": ObjectiveType(
+        measures="time", starts_at="injection", describe=_describe_converge, example="{converge: one-leader, within: 5s}"
+    ),
+    "recover": ObjectiveType(
+        measures="time", starts_at="revert", describe=_describe_recover, example="{recover: one-leader, within: 5s}"
+    ),
+    "stay": ObjectiveType(
+        measures="share", starts_at=None, describe=_describe_stay, example="{stay: one-leader, during: hold}"
+    ),
+}

@@ -37,6 +37,9 @@ class Duration:
     def __init__(self, ns: int) -> None:
         object.__setattr__(self, "ns", int(ns))
 
+    def __reduce__(self) -> tuple[type[Duration], tuple[int]]:
+        return Duration, (self.ns,)
+
     def __setattr__(self, name: str, value: object) -> None:
         raise AttributeError(f"Duration is frozen: cannot set {name} to {value!r}")
 

@@ -11,7 +11,6 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as some
 
-from meshkit_chaos.cli.demo_nights import CREEP, STEP, nights, world
 from meshkit_chaos.dashboard.changes.change_points import (
     LEAST_SIDE,
     chance_of_sum,
@@ -20,6 +19,7 @@ from meshkit_chaos.dashboard.changes.change_points import (
     sure_scores,
 )
 from meshkit_chaos.dashboard.changes.exact_chance import chance_anywhere
+from meshkit_chaos.demo_history.story import CREEP, STEP, nights, world
 from meshkit_chaos.gate.exact_tests import Span, fisher, surely_longer
 from thoroughness import examples
 

@@ -2,25 +2,15 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, ClassVar, Final
+from typing import TYPE_CHECKING, ClassVar
 
 from msgspec import Struct
 
-from meshkit_chaos.scenario.metric_sources import TlsFiles
-from meshkit_chaos.slo import Duration
+from meshkit_chaos.deliver.channels.reach import ServerReach
 
 if TYPE_CHECKING:
     from meshkit_chaos.deliver.channels.sender_context import SenderContext
     from meshkit_chaos.deliver.sending import Sender
-
-TIMEOUT: Final = "10s"
-
-
-class ServerReach(Struct, frozen=True, kw_only=True):
-    """How a server is reached, for every channel that is one."""
-
-    timeout: Duration = Duration.parse(TIMEOUT)
-    tls: TlsFiles | None = None
 
 
 class Channel(Struct, frozen=True, kw_only=True):

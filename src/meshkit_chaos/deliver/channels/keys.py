@@ -12,7 +12,8 @@ from typing import Annotated, Any, Final
 
 from pydantic_core import PydanticCustomError
 
-from meshkit_chaos.deliver.channels.channel import TIMEOUT, Channel, ServerReach
+from meshkit_chaos.deliver.channels.channel import Channel
+from meshkit_chaos.deliver.channels.reach import TIMEOUT, ServerReach
 from meshkit_chaos.scenario.findings import At
 from meshkit_chaos.scenario.grammar_marks import AfterValidator, BeforeValidator, Field
 from meshkit_chaos.scenario.grammar_metrics import ReferenceText, TlsText

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from msgspec import Struct
-
 from meshkit_chaos.deliver.channels.channel import Channel
-from meshkit_chaos.deliver.channels.mail.settings import Email, lint_mail_address
+from meshkit_chaos.deliver.channels.mail.sender import Email
+from meshkit_chaos.deliver.channels.mail.settings import lint_mail_address
+from meshkit_chaos.deliver.owner import Owner
 from meshkit_chaos.scenario.findings import At
 from meshkit_chaos.scenario.grammar_model import Strict
 from meshkit_chaos.scenario.grammar_values import Line, key
@@ -24,17 +24,6 @@ class OwnerText(Strict):
 
     def settings(self, name: str) -> Owner:
         return Owner(name=name, **{channel: known for channel, known in vars(self).items() if known})
-
-
-class Owner(Struct, frozen=True, kw_only=True):
-    """A person or team as scenarios name it (``owner:``), and as each channel knows it; empty: not there."""
-
-    name: str
-    slack: str = ""
-    github: str = ""
-    jira: str = ""
-    email: str = ""
-    teams: str = ""
 
 
 def lint_owners(owners: Sequence[Owner], channels: Sequence[Channel], *, at: At) -> None:

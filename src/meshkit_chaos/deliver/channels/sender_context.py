@@ -8,10 +8,10 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from meshkit_chaos.clock import Clock
-from meshkit_chaos.deliver.channels.channel import ServerReach
-from meshkit_chaos.deliver.channels.owners import Owner
+from meshkit_chaos.deliver.channels.reach import ServerReach
 from meshkit_chaos.deliver.exchange import HttpExchange, open_exchange
-from meshkit_chaos.deliver.settings import NotifyRules
+from meshkit_chaos.deliver.owner import Owner
+from meshkit_chaos.deliver.rules import NotifyRules
 from meshkit_chaos.measure.access import SourceSecrets
 
 

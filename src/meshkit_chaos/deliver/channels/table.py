@@ -5,22 +5,27 @@ Whatever else is to be known of a kind stands in its folder, so that nobody else
 
 from __future__ import annotations
 
+import inspect
 from typing import Annotated, Any, Final
 
 from pydantic_core import PydanticCustomError
 
-from meshkit_chaos.deliver.channels.alertmanager.settings import Alertmanager, AlertmanagerText
-from meshkit_chaos.deliver.channels.github.settings import GitHubIssues, GitHubText
-from meshkit_chaos.deliver.channels.jira.settings import Jira, JiraText
-from meshkit_chaos.deliver.channels.mail.settings import Email, EmailText
-from meshkit_chaos.deliver.channels.slack.settings import SlackBot, SlackText
-from meshkit_chaos.deliver.channels.slack_webhook.settings import SlackWebhook, SlackWebhookText
-from meshkit_chaos.deliver.channels.teams.settings import Teams, TeamsText
-from meshkit_chaos.deliver.channels.webhook.settings import Webhook, WebhookText
+from meshkit_chaos.deliver.channels.alertmanager.settings import AlertmanagerText
+from meshkit_chaos.deliver.channels.channel import Channel
+from meshkit_chaos.deliver.channels.github.settings import GitHubText
+from meshkit_chaos.deliver.channels.jira.settings import JiraText
+from meshkit_chaos.deliver.channels.keys import ChannelKeys
+from meshkit_chaos.deliver.channels.mail.settings import EmailText
+from meshkit_chaos.deliver.channels.slack.settings import SlackText
+from meshkit_chaos.deliver.channels.slack_webhook.settings import SlackWebhookText
+from meshkit_chaos.deliver.channels.teams.settings import TeamsText
+from meshkit_chaos.deliver.channels.webhook.settings import WebhookText
+from meshkit_chaos.entry_points import is_installed, load_plugin
+from meshkit_chaos.errors import PluginError
 from meshkit_chaos.scenario.findings import At
 from meshkit_chaos.scenario.grammar_marks import BeforeValidator, model_validator
 from meshkit_chaos.scenario.grammar_metrics import exactly_one
-from meshkit_chaos.scenario.grammar_model import Strict
+from meshkit_chaos.scenario.grammar_model import Strict, schema_of
 from meshkit_chaos.scenario.grammar_values import Identifier, key, needed
 
 
@@ -33,7 +38,6 @@ def _no_address(value: Any) -> Any:
 
 
 _KEYS: Final = BeforeValidator(_no_address)
-AnyChannel = SlackBot | SlackWebhook | Teams | Email | Webhook | GitHubIssues | Jira | Alertmanager
 
 
 class ChannelText(Strict):
@@ -58,9 +62,9 @@ class ChannelText(Strict):
         exactly_one(self, self.kinds())
         return self
 
-    def settings(self) -> AnyChannel:
+    def settings(self) -> Channel:
         """The channel as a value, every default filled in."""
-        channel: AnyChannel = getattr(self, self._kind()).settings(self.id)
+        channel: Channel = getattr(self, self._kind()).settings(self.id)
         return channel
 
     def lint(self, *, at: At) -> None:
@@ -69,3 +73,28 @@ class ChannelText(Strict):
 
     def _kind(self) -> str:
         return next(name for name in self.kinds() if getattr(self, name) is not None)
+
+
+def channel_grammar(channels: object, *, at: At) -> type[ChannelText] | None:
+    """Return the grammar of a channel, extended with the plug-ins that the raw ``channels`` list uses as keys.
+
+    Returns None, after reporting the error, if a plug-in cannot be loaded.
+    """
+    plugins: dict[str, Any] = {}
+    for number, channel in enumerate(channels if isinstance(channels, list) else ()):
+        for name in channel if isinstance(channel, dict) else ():
+            if isinstance(name, str) and not hasattr(ChannelText, name) and is_installed("channels", name):
+                try:
+                    plugins[name] = Annotated[load_plugin("channels", name, _checked_keys), _KEYS] | None
+                except PluginError as error:
+                    at.below(number, name).say("MC143", error.message, hint=error.hint, of_key=True)
+                    return None
+    keys = {name: key("A plug-in channel.") for name in plugins}
+    return type("PluginChannelText", (ChannelText,), {"__annotations__": plugins, **keys}) if plugins else ChannelText
+
+
+def _checked_keys(keys: object) -> type[ChannelKeys]:
+    if not (isinstance(keys, type) and issubclass(keys, ChannelKeys)) or inspect.isabstract(keys):
+        raise TypeError("expected a subclass of meshkit_chaos.plugins.channels.ChannelKeys with a `settings` method")
+    schema_of(keys)
+    return keys

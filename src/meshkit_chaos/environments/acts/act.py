@@ -13,6 +13,7 @@ from typing import Protocol, TypeVar
 from meshkit_chaos.environments.commands import Ended
 from meshkit_chaos.environments.processes import MarkedProcess
 from meshkit_chaos.environments.state import MemberSpec
+from meshkit_chaos.faults.figures import Figure
 from meshkit_chaos.network.lab import Streams
 from meshkit_chaos.scenario.environment import EnvironmentDescription
 from meshkit_chaos.slo import Check, CheckResult, Duration
@@ -70,6 +71,6 @@ class Acting(Protocol[C_contra]):
         """Return once nothing of it is left, whatever of it was done."""
         ...
 
-    async def look(self, place: MemberLayer, condition: C_contra, *, undone: bool) -> Mapping[str, float] | None:
+    async def look(self, place: MemberLayer, condition: C_contra, *, undone: bool) -> Mapping[Figure, float] | None:
         """What is truly there of it, in figures; None where nothing is. ``undone``: it should be nothing."""
         ...

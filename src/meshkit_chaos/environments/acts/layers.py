@@ -75,7 +75,7 @@ class MemberActs:
         for layer in self._layers(spec):
             figures = await layer.act.look(replace(layer.place, frozen=frozen), layer.call.condition, undone=layer.undone)
             if figures is not None:
-                found[layer.call.layer] = Reading(lever=condition_name(layer.call.condition), figures=dict(figures))
+                found[layer.call.layer] = Reading.of(condition_name(layer.call.condition), figures)
         return dict(sorted(found.items()))
 
     async def _found(self, call: Lift, place: MemberLayer) -> _Layer | None:

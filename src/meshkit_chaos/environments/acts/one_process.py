@@ -20,7 +20,7 @@ from meshkit_chaos.environments.acts.act import MemberLayer
 from meshkit_chaos.environments.processes import MarkedProcess, obeyed
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import ProcessHit
-from meshkit_chaos.faults.one_process import STILL_RUN
+from meshkit_chaos.faults.figures import Figure
 from meshkit_chaos.slo import Duration
 
 _HIT: Final = "hit"
@@ -65,14 +65,16 @@ class ProcessHits:
                 processes.send(process, signal.SIGKILL)
             await _until(lambda: not place.running(), _OBEYS_WITHIN, every_s=_SEARCH_EVERY_S)
 
-    async def look(self, place: MemberLayer, condition: ProcessHit, *, undone: bool) -> Mapping[str, float] | None:
+    async def look(self, place: MemberLayer, condition: ProcessHit, *, undone: bool) -> Mapping[Figure, float] | None:
         del condition
         hit = _noted(place)
         there = _there(hit)
         frozen = sum(process.stopped for process in there)
         if undone:
-            return {"frozen": float(frozen)} if frozen else None
-        return {"processes hit": float(len(hit)), STILL_RUN: float(len(there) - frozen)} if hit else None
+            return {Figure.PROCESSES_FROZEN: float(frozen)} if frozen else None
+        return (
+            {Figure.PROCESSES_HIT: float(len(hit)), Figure.PROCESSES_STILL_RUNNING: float(len(there) - frozen)} if hit else None
+        )
 
 
 def _is_kept(running: Sequence[MarkedProcess], condition: ProcessHit) -> bool:

@@ -13,7 +13,7 @@ from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.environments.acts.act import MemberLayer
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import NamedLever
-from meshkit_chaos.faults.conditions import UNOBSERVABLE
+from meshkit_chaos.faults.figures import Figure
 from meshkit_chaos.scenario.environment import NamedLeverDescription
 from meshkit_chaos.slo import CheckResult, CommandCheck, Duration
 
@@ -45,7 +45,7 @@ class OperatorLevers:
         if argv := _lever(place, condition).undo:
             await _pulled(place, condition, argv, undoes=True)
 
-    async def look(self, place: MemberLayer, condition: NamedLever, *, undone: bool) -> Mapping[str, float] | None:
+    async def look(self, place: MemberLayer, condition: NamedLever, *, undone: bool) -> Mapping[Figure, float] | None:
         lever = _lever(place, condition)
         if undone and not lever.undo:
             return None  # it was done, and is meant to stay so
@@ -54,7 +54,7 @@ class OperatorLevers:
         until = SystemClock().monotonic_ns() + within.ns
         if (await place.hands.check(place.spec.name, lever.check, within)).ok:
             return {}
-        return {UNOBSERVABLE: 1.0} if not undone and SystemClock().monotonic_ns() >= until else None
+        return {Figure.UNOBSERVABLE: 1.0} if not undone and SystemClock().monotonic_ns() >= until else None
 
 
 def _lever(place: MemberLayer, condition: NamedLever) -> NamedLeverDescription:

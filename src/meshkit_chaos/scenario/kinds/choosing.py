@@ -4,19 +4,28 @@ from __future__ import annotations
 
 from typing import Any, Literal
 
+from meshkit_chaos.errors import PluginError
 from meshkit_chaos.scenario.findings import At
 from meshkit_chaos.scenario.grammar_environment import EnvironmentText
 from meshkit_chaos.scenario.grammar_shape import fields_by_key
 from meshkit_chaos.scenario.grammar_values import needed
-from meshkit_chaos.scenario.kinds.table import KINDS, document_of
+from meshkit_chaos.scenario.kinds.table import KINDS, document_of, home_of, is_known_kind
 
 
-def grammar_for(data: Any, at: At) -> tuple[type[EnvironmentText], Any]:
-    """The grammar, and the data to read with it. Keys of other kinds are told and left out, so the rest is still linted."""
+def grammar_for(data: Any, at: At) -> tuple[type[EnvironmentText], Any] | None:
+    """The grammar, and the data to read with it. Keys of other kinds are told and left out, so the rest is still linted.
+
+    Returns None, after reporting the error, if the kind is a plug-in that cannot be loaded.
+    """
     written = data if isinstance(data, dict) else {}
     name = written.get("kind")
-    if not isinstance(name, str) or name not in KINDS:
+    if not isinstance(name, str) or not is_known_kind(name):
         return _likeliest(written), data
+    try:
+        home_of(name)
+    except PluginError as error:
+        at.below("kind").say("MC143", error.message, hint=error.hint)
+        return None
     foreign = written.keys() - _keys(name)
     others = {other: _keys(other) & foreign for other in KINDS} if foreign else {}
     misplaced = set[str]().union(*others.values())

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+from functools import cache
 from importlib import import_module
+from types import ModuleType
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
 
+from meshkit_chaos.entry_points import is_installed, load_plugin
 from meshkit_chaos.errors import CannotRun
 
 if TYPE_CHECKING:  # a watchdog asks kinds, and loads no grammar
@@ -33,12 +36,31 @@ KINDS: Final = {
 }
 
 
+def is_known_kind(name: str) -> bool:
+    """Return whether the kind is built in, or an installed plug-in. Nothing is imported."""
+    return name in KINDS or is_installed("environments", name)
+
+
 def home_of(name: str) -> KindHome:
-    """Raises CannotRun for an unknown kind, which only what a later version stored can name."""
-    if name not in KINDS:
-        hint = "use the version of meshkit-chaos that created it"
+    """Return the packages of a kind. Raises CannotRun for an unknown kind, and PluginError for a broken plug-in."""
+    if not is_known_kind(name):
+        hint = "install its plug-in, or use the version of meshkit-chaos that created it"
         raise CannotRun(f"unknown environment kind {name!r}; expected one of {', '.join(KINDS)}", hint=hint)
-    return KINDS[name]
+    return KINDS.get(name) or _plugin_home(name)
+
+
+@cache
+def _plugin_home(name: str) -> KindHome:
+    def check(package: object) -> KindHome:
+        if not isinstance(package, ModuleType):
+            raise TypeError(f"expected a package with the modules kind, document and driver, got {type(package).__name__}")
+        for module, attribute in (("kind", "KIND"), ("document", "DOCUMENT"), ("driver", "DRIVER")):
+            getattr(import_module(f"{package.__name__}.{module}"), attribute)
+        if package.kind.KIND.virtual:  # a gate without the plug-in would take its simulated results for real ones
+            raise ValueError("a plug-in environment cannot run in virtual time")
+        return KindHome(package.__name__, package.__name__)
+
+    return load_plugin("environments", name, check)
 
 
 def kind_of(description: EnvironmentDescription) -> EnvironmentKind:

@@ -18,15 +18,34 @@ from typing import Any, ClassVar, Final
 from meshkit_chaos.clock import iso
 from meshkit_chaos.deliver.action import Action, Delivered, Delivery, Occasion, Outcome, Receipt, Unsure
 from meshkit_chaos.deliver.budget import Room, fitted
-from meshkit_chaos.deliver.channels.alertmanager.settings import Alertmanager
+from meshkit_chaos.deliver.channels.channel import Channel
 from meshkit_chaos.deliver.channels.one_way import OneWay
 from meshkit_chaos.deliver.channels.sender_context import SenderContext
 from meshkit_chaos.deliver.escaping import one_line, width
 from meshkit_chaos.deliver.exchange import HttpExchange, Reply, host_of, json_bytes
 from meshkit_chaos.deliver.message import Message, Tone
-from meshkit_chaos.deliver.sending import Rate, Rendered
+from meshkit_chaos.deliver.sending import Rate, Rendered, Sender
 from meshkit_chaos.deliver.sparkline import sparkline
+from meshkit_chaos.scenario.metric_sources import SecretRef
 from meshkit_chaos.slo import Duration
+
+LASTING: Final = "36h"
+
+
+class Alertmanager(Channel, frozen=True, kw_only=True):
+    """An Alertmanager, and through it whatever it notifies. ``lasting``: an alert that is not renewed ends after it."""
+
+    forgets: ClassVar[bool] = True
+
+    url: str
+    user: str = ""
+    password: SecretRef | None = None
+    bearer: SecretRef | None = None
+    lasting: Duration = Duration.parse(LASTING)
+
+    def open(self, context: SenderContext) -> Sender:
+        return open_alertmanager(self, context)
+
 
 BUDGET: Final = 16_000
 """Ours: Alertmanager has none, but the pagers behind it cut what is longer than a screen."""

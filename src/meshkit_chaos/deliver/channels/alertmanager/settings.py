@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, ClassVar, Final
-
-from meshkit_chaos.deliver.channels.channel import Channel
+from meshkit_chaos.deliver.channels.alertmanager.sender import LASTING, Alertmanager
 from meshkit_chaos.deliver.channels.keys import (
     Address,
     ChannelKeys,
@@ -16,31 +14,7 @@ from meshkit_chaos.deliver.channels.keys import (
 )
 from meshkit_chaos.scenario.findings import At
 from meshkit_chaos.scenario.grammar_values import Line, Span, key, needed
-from meshkit_chaos.scenario.metric_sources import SecretRef
 from meshkit_chaos.slo import Duration
-
-if TYPE_CHECKING:
-    from meshkit_chaos.deliver.channels.sender_context import SenderContext
-    from meshkit_chaos.deliver.sending import Sender
-
-LASTING: Final = "36h"
-
-
-class Alertmanager(Channel, frozen=True, kw_only=True, tag_field="kind", tag="alertmanager"):
-    """An Alertmanager, and through it whatever it notifies. ``lasting``: an alert that is not renewed ends after it."""
-
-    forgets: ClassVar[bool] = True
-
-    url: str
-    user: str = ""
-    password: SecretRef | None = None
-    bearer: SecretRef | None = None
-    lasting: Duration = Duration.parse(LASTING)
-
-    def open(self, context: SenderContext) -> Sender:
-        from meshkit_chaos.deliver.channels.alertmanager.sender import open_alertmanager  # noqa: PLC0415  # only when asked for
-
-        return open_alertmanager(self, context)
 
 
 class AlertmanagerText(ChannelKeys):

@@ -2,43 +2,14 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Annotated, ClassVar, Final
+from typing import Annotated
 
-from meshkit_chaos.deliver.channels.channel import Channel
+from meshkit_chaos.deliver.channels.github.tracker import API, LABELS, LAG, GitHubIssues
 from meshkit_chaos.deliver.channels.keys import Address, ChannelKeys, Names, Secret, base_address, lint_address, reference
 from meshkit_chaos.scenario.findings import At
 from meshkit_chaos.scenario.grammar_marks import Field
 from meshkit_chaos.scenario.grammar_values import Line, Span, key, needed
-from meshkit_chaos.scenario.metric_sources import SecretRef
 from meshkit_chaos.slo import Duration
-
-if TYPE_CHECKING:
-    from meshkit_chaos.deliver.channels.sender_context import SenderContext
-    from meshkit_chaos.deliver.sending import Sender
-
-API: Final = "https://api.github.com"
-LABELS: Final = ("chaos",)
-LAG: Final = "1m"
-
-
-class GitHubIssues(Channel, frozen=True, kw_only=True, tag_field="kind", tag="github"):
-    """Issues of ``repository`` (owner/name). ``lag``: how late a new issue may be listed.
-
-    Empty, ``repository`` and ``api`` are those of the workflow that it runs in: ``$GITHUB_REPOSITORY``, ``$GITHUB_API_URL``.
-    """
-
-    keeps_tickets: ClassVar[bool] = True
-
-    token: SecretRef
-    repository: str = ""
-    api: str = ""
-    labels: tuple[str, ...] = LABELS
-    lag: Duration = Duration.parse(LAG)
-
-    def open(self, context: SenderContext) -> Sender:
-        from meshkit_chaos.deliver.channels.github.tracker import open_github  # noqa: PLC0415  # only the kind that is asked for
-
-        return open_github(self, context)
 
 
 class GitHubText(ChannelKeys):

@@ -11,24 +11,49 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
-from typing import Any, Final
+from typing import Any, ClassVar, Final
 
 import msgspec
 
 from meshkit_chaos.clock import iso
 from meshkit_chaos.deliver.action import Again, Refused, Unsure
+from meshkit_chaos.deliver.channels.channel import Channel
 from meshkit_chaos.deliver.channels.github.markdown import BUDGET, handle, issue_text, units
-from meshkit_chaos.deliver.channels.github.settings import API, GitHubIssues
-from meshkit_chaos.deliver.channels.owners import Owner
 from meshkit_chaos.deliver.channels.sender_context import SenderContext
 from meshkit_chaos.deliver.exchange import HttpExchange, Reply, host_of, json_bytes
-from meshkit_chaos.deliver.sending import Rate, Rendered
+from meshkit_chaos.deliver.owner import Owner
+from meshkit_chaos.deliver.sending import Rate, Rendered, Sender
 from meshkit_chaos.deliver.ticket_life import Shown
 from meshkit_chaos.deliver.ticket_text import Owned, TextBlock, marks_ticket, ticket_label
 from meshkit_chaos.deliver.tracking import Opened, TicketDraft, Tickets, TrackerStopped
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.report.escape import clipped, one_line
+from meshkit_chaos.scenario.metric_sources import SecretRef
 from meshkit_chaos.slo import Duration
+
+API: Final = "https://api.github.com"
+
+LABELS: Final = ("chaos",)
+LAG: Final = "1m"
+
+
+class GitHubIssues(Channel, frozen=True, kw_only=True):
+    """Issues of ``repository`` (owner/name). ``lag``: how late a new issue may be listed.
+
+    Empty, ``repository`` and ``api`` are those of the workflow that it runs in: ``$GITHUB_REPOSITORY``, ``$GITHUB_API_URL``.
+    """
+
+    keeps_tickets: ClassVar[bool] = True
+
+    token: SecretRef
+    repository: str = ""
+    api: str = ""
+    labels: tuple[str, ...] = LABELS
+    lag: Duration = Duration.parse(LAG)
+
+    def open(self, context: SenderContext) -> Sender:
+        return open_github(self, context)
+
 
 _TRUSTED: Final = frozenset({"OWNER", "MEMBER", "COLLABORATOR"})
 """Whoever is none of these may write any line into an issue of a public repository: a marker of theirs says nothing."""

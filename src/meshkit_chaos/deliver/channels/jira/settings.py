@@ -2,44 +2,11 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, ClassVar, Final
-
-from meshkit_chaos.deliver.channels.channel import Channel
+from meshkit_chaos.deliver.channels.jira.tracker import LABELS, LAG, Jira
 from meshkit_chaos.deliver.channels.keys import Address, ChannelKeys, Names, Secret, base_address, lint_address, reference
 from meshkit_chaos.scenario.findings import At
 from meshkit_chaos.scenario.grammar_values import Line, Span, key, needed
-from meshkit_chaos.scenario.metric_sources import SecretRef
 from meshkit_chaos.slo import Duration
-
-if TYPE_CHECKING:
-    from meshkit_chaos.deliver.channels.sender_context import SenderContext
-    from meshkit_chaos.deliver.sending import Sender
-
-LABELS: Final = ("chaos",)
-LAG: Final = "1m"
-
-
-class Jira(Channel, frozen=True, kw_only=True, tag_field="kind", tag="jira"):
-    """Work items of a Jira Cloud project. ``token`` goes with ``user``. ``api``: where requests go; empty: to ``site``.
-
-    ``lag``: how late a new work item may be found.
-    """
-
-    keeps_tickets: ClassVar[bool] = True
-
-    site: str
-    project: str
-    issue_type: str
-    user: str
-    token: SecretRef
-    api: str = ""
-    labels: tuple[str, ...] = LABELS
-    lag: Duration = Duration.parse(LAG)
-
-    def open(self, context: SenderContext) -> Sender:
-        from meshkit_chaos.deliver.channels.jira.tracker import open_jira  # noqa: PLC0415  # only the kind that is asked for
-
-        return open_jira(self, context)
 
 
 class JiraText(ChannelKeys):

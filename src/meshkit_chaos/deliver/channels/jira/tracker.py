@@ -16,23 +16,49 @@ import re
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Any, Final
+from typing import Any, ClassVar, Final
 from urllib.parse import quote
 
 from msgspec import structs
 
 from meshkit_chaos.deliver.action import Again, Refused, Unsure
+from meshkit_chaos.deliver.channels.channel import Channel
 from meshkit_chaos.deliver.channels.jira import adf
-from meshkit_chaos.deliver.channels.jira.settings import Jira
-from meshkit_chaos.deliver.channels.owners import Owner
 from meshkit_chaos.deliver.channels.sender_context import SenderContext
 from meshkit_chaos.deliver.exchange import Answered, HttpExchange, Reply, host_of, json_bytes
-from meshkit_chaos.deliver.sending import Rate, Rendered
+from meshkit_chaos.deliver.owner import Owner
+from meshkit_chaos.deliver.sending import Rate, Rendered, Sender
 from meshkit_chaos.deliver.ticket_life import Shown
 from meshkit_chaos.deliver.ticket_text import Owned, TextBlock, ticket_label
 from meshkit_chaos.deliver.tracking import Opened, TicketDraft, Tickets, TrackerStopped
 from meshkit_chaos.report.escape import clipped, one_line
+from meshkit_chaos.scenario.metric_sources import SecretRef
 from meshkit_chaos.slo import Duration
+
+LABELS: Final = ("chaos",)
+LAG: Final = "1m"
+
+
+class Jira(Channel, frozen=True, kw_only=True):
+    """Work items of a Jira Cloud project. ``token`` goes with ``user``. ``api``: where requests go; empty: to ``site``.
+
+    ``lag``: how late a new work item may be found.
+    """
+
+    keeps_tickets: ClassVar[bool] = True
+
+    site: str
+    project: str
+    issue_type: str
+    user: str
+    token: SecretRef
+    api: str = ""
+    labels: tuple[str, ...] = LABELS
+    lag: Duration = Duration.parse(LAG)
+
+    def open(self, context: SenderContext) -> Sender:
+        return open_jira(self, context)
+
 
 PROPERTY: Final = "meshkit-chaos"
 """Unlike the words of a description, it is not copied with them, and nobody writes it by accident."""

@@ -10,13 +10,11 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final, Protocol
-from urllib.parse import quote_plus, urlencode
+from urllib.parse import urlencode
 
 from msgspec import structs
 
 from meshkit_chaos.deliver.action import Again, Refused, Unsure
-from meshkit_chaos.deliver.channels.mail.settings import Email
-from meshkit_chaos.deliver.channels.sender_context import SenderContext
 from meshkit_chaos.deliver.exchange import HttpExchange, Reply, host_of
 
 _FORM: Final = {"Content-Type": "application/x-www-form-urlencoded"}
@@ -114,20 +112,3 @@ class TokenEndpoint:
                 why = self._exchange.quoted(f"{code}: {description}" if description else code)
                 return Again(why=why) if code in _TEMPORARY else Refused(why=why, hint=_HINTS.get(code, _GENERAL_HINT))
         return Refused(why=f"responded with status {reply.status}: {self._exchange.said(reply)}", hint=_GENERAL_HINT)
-
-
-def open_access_tokens(settings: Email, context: SenderContext) -> AccessTokens | None:
-    """Return the channel's source of tokens, or None if it does not use OAuth 2. Raises CannotRun for an unreadable secret."""
-    secrets = context.secrets
-    if settings.access_token is not None:
-        return FixedAccessToken(secrets.read(settings.access_token, what=f"the access token of {settings.id}"))
-    if settings.client_secret is None:
-        return None
-    form = {"grant_type": "refresh_token" if settings.refresh_token else "client_credentials", "client_id": settings.client_id}
-    if settings.scope:
-        form["scope"] = settings.scope
-    for name, reference in (("client_secret", settings.client_secret), ("refresh_token", settings.refresh_token)):
-        if reference is not None:
-            form[name] = secrets.read(reference, what=f"the {name.replace('_', ' ')} of {settings.id}")
-            secrets.keep(quote_plus(form[name]))  # an error page may repeat the encoded request
-    return TokenEndpoint(settings.token_url, form=form, exchange=context.exchange(settings.reach))

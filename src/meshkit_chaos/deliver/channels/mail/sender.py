@@ -14,24 +14,54 @@ from email.headerregistry import Address
 from email.message import EmailMessage
 from email.policy import SMTP, EmailPolicy
 from email.utils import formatdate
-from typing import Any, ClassVar, Final
+from typing import Any, ClassVar, Final, Literal
+from urllib.parse import quote_plus
 
 from msgspec import structs
 
 from meshkit_chaos.clock import Clock
 from meshkit_chaos.deliver.action import Action, Delivered, Delivery, Outcome
-from meshkit_chaos.deliver.channels.mail.oauth2 import open_access_tokens
-from meshkit_chaos.deliver.channels.mail.settings import Email
+from meshkit_chaos.deliver.channels.channel import Channel
+from meshkit_chaos.deliver.channels.mail.oauth2 import AccessTokens, FixedAccessToken, TokenEndpoint
 from meshkit_chaos.deliver.channels.mail.smtp_exchange import SmtpExchange
 from meshkit_chaos.deliver.channels.mail.text import BUDGET, MailText, mail_text
 from meshkit_chaos.deliver.channels.mail_address import mail_address
 from meshkit_chaos.deliver.channels.one_way import OneWay
 from meshkit_chaos.deliver.channels.sender_context import SenderContext
-from meshkit_chaos.deliver.sending import Rate, Rendered
+from meshkit_chaos.deliver.sending import Rate, Rendered, Sender
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.network.clients import tls_context
+from meshkit_chaos.scenario.metric_sources import SecretRef
 from meshkit_chaos.scenario.names import name_key
 from meshkit_chaos.slo import Duration
+
+Security = Literal["tls", "starttls", "none"]
+SECURITY: Final[Security] = "starttls"
+
+
+class Email(Channel, frozen=True, kw_only=True):
+    """Mail over SMTP. ``security``: TLS from the first byte, STARTTLS, or none (which sends no password).
+
+    The OAuth 2 fields are not nested, because ``Routing.variables`` finds secrets only among a channel's own fields.
+    """
+
+    sender: str
+    to: tuple[str, ...]
+    server: str
+    port: int
+    security: Security = SECURITY
+    user: str = ""
+    password: SecretRef | None = None
+    access_token: SecretRef | None = None
+    token_url: str = ""
+    client_id: str = ""
+    client_secret: SecretRef | None = None
+    refresh_token: SecretRef | None = None
+    scope: str = ""
+
+    def open(self, context: SenderContext) -> Sender:
+        return open_mail(self, context)
+
 
 _REFERENCES: Final = 10
 _COPIES: Final = 10
@@ -53,7 +83,7 @@ def open_mail(settings: Email, context: SenderContext) -> MailSender:
     """Raises CannotRun if a secret cannot be read or would be sent without TLS, or if an address is invalid."""
     secrets = context.secrets
     password = "" if settings.password is None else secrets.read(settings.password, what=f"the password of {settings.id}")
-    tokens = open_access_tokens(settings, context)
+    tokens = _open_access_tokens(settings, context)
     if (password or tokens) and settings.security == "none":
         secret = "an access token" if tokens else "a password"
         raise CannotRun(
@@ -161,3 +191,20 @@ class MailSender(OneWay):
     def _id(self, key: str) -> str:
         digest = hashlib.sha256(f"{self.settings.id}\n{key}".encode("utf-8", "replace")).hexdigest()
         return f"<{digest[:32]}@{self.sender.domain}>"
+
+
+def _open_access_tokens(settings: Email, context: SenderContext) -> AccessTokens | None:
+    """Return the channel's source of tokens, or None if it does not use OAuth 2. Raises CannotRun for an unreadable secret."""
+    secrets = context.secrets
+    if settings.access_token is not None:
+        return FixedAccessToken(secrets.read(settings.access_token, what=f"the access token of {settings.id}"))
+    if settings.client_secret is None:
+        return None
+    form = {"grant_type": "refresh_token" if settings.refresh_token else "client_credentials", "client_id": settings.client_id}
+    if settings.scope:
+        form["scope"] = settings.scope
+    for name, reference in (("client_secret", settings.client_secret), ("refresh_token", settings.refresh_token)):
+        if reference is not None:
+            form[name] = secrets.read(reference, what=f"the {name.replace('_', ' ')} of {settings.id}")
+            secrets.keep(quote_plus(form[name]))  # an error page may repeat the encoded request
+    return TokenEndpoint(settings.token_url, form=form, exchange=context.exchange(settings.reach))

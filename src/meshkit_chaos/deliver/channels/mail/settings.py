@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Annotated, Final, Literal
+from typing import Annotated, Final
 
-from meshkit_chaos.deliver.channels.channel import Channel
 from meshkit_chaos.deliver.channels.keys import (
     Address,
     ChannelKeys,
@@ -16,47 +15,15 @@ from meshkit_chaos.deliver.channels.keys import (
     no_secret,
     reference,
 )
+from meshkit_chaos.deliver.channels.mail.sender import SECURITY, Email, Security
 from meshkit_chaos.deliver.channels.mail_address import mail_address
 from meshkit_chaos.errors import Severity
 from meshkit_chaos.scenario.findings import At
 from meshkit_chaos.scenario.grammar_marks import BeforeValidator, Field
 from meshkit_chaos.scenario.grammar_model import Strict
 from meshkit_chaos.scenario.grammar_values import Line, key, needed
-from meshkit_chaos.scenario.metric_sources import SecretRef
 
-if TYPE_CHECKING:
-    from meshkit_chaos.deliver.channels.sender_context import SenderContext
-    from meshkit_chaos.deliver.sending import Sender
-
-Security = Literal["tls", "starttls", "none"]
-SECURITY: Final[Security] = "starttls"
 _PORTS: Final[dict[Security, int]] = {"starttls": 587, "tls": 465, "none": 25}
-
-
-class Email(Channel, frozen=True, kw_only=True, tag_field="kind", tag="email"):
-    """Mail over SMTP. ``security``: TLS from the first byte, STARTTLS, or none (which sends no password).
-
-    The OAuth 2 fields are not nested, because ``Routing.variables`` finds secrets only among a channel's own fields.
-    """
-
-    sender: str
-    to: tuple[str, ...]
-    server: str
-    port: int
-    security: Security = SECURITY
-    user: str = ""
-    password: SecretRef | None = None
-    access_token: SecretRef | None = None
-    token_url: str = ""
-    client_id: str = ""
-    client_secret: SecretRef | None = None
-    refresh_token: SecretRef | None = None
-    scope: str = ""
-
-    def open(self, context: SenderContext) -> Sender:
-        from meshkit_chaos.deliver.channels.mail.sender import open_mail  # noqa: PLC0415  # only the kind that is asked for
-
-        return open_mail(self, context)
 
 
 class Oauth2Text(Strict):

@@ -16,9 +16,9 @@ from typing import Any, Final
 from msgspec import Struct
 
 from meshkit_chaos.deliver.budget import Room, fitted
-from meshkit_chaos.deliver.channels.owners import Owner
 from meshkit_chaos.deliver.escaping import cut, one_line, width
 from meshkit_chaos.deliver.message import Link, Message, Point, Section, Tone
+from meshkit_chaos.deliver.owner import Owner
 from meshkit_chaos.deliver.sparkline import figures
 from meshkit_chaos.scenario.names import name_key
 

@@ -27,13 +27,28 @@ from meshkit_chaos.deliver.action import (
     Refused,
     Unsure,
 )
-from meshkit_chaos.deliver.channels.owners import Owner
+from meshkit_chaos.deliver.channels.channel import Channel
 from meshkit_chaos.deliver.channels.sender_context import SenderContext
 from meshkit_chaos.deliver.channels.slack.blocks import BUDGET, pinged, slack_blocks
-from meshkit_chaos.deliver.channels.slack.settings import SlackBot
 from meshkit_chaos.deliver.exchange import HttpExchange, Reply
-from meshkit_chaos.deliver.sending import Rate, Rendered
+from meshkit_chaos.deliver.owner import Owner
+from meshkit_chaos.deliver.sending import Rate, Rendered, Sender
+from meshkit_chaos.scenario.metric_sources import SecretRef
 from meshkit_chaos.slo import Duration
+
+API: Final = "https://slack.com/api"
+
+
+class SlackBot(Channel, frozen=True, kw_only=True):
+    """A bot: it edits, answers in threads, and can look whether it wrote. ``channel`` is an id (C…)."""
+
+    channel: str
+    token: SecretRef
+    api: str = API
+
+    def open(self, context: SenderContext) -> Sender:
+        return open_slack(self, context)
+
 
 EVENT: Final = "meshkit_chaos"
 _PAGES: Final = 10

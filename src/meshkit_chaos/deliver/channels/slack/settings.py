@@ -2,32 +2,10 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
-
-from meshkit_chaos.deliver.channels.channel import Channel
 from meshkit_chaos.deliver.channels.keys import Address, ChannelKeys, Secret, base_address, lint_address, reference
+from meshkit_chaos.deliver.channels.slack.sender import API, SlackBot
 from meshkit_chaos.scenario.findings import At
 from meshkit_chaos.scenario.grammar_values import Line, key, needed
-from meshkit_chaos.scenario.metric_sources import SecretRef
-
-if TYPE_CHECKING:
-    from meshkit_chaos.deliver.channels.sender_context import SenderContext
-    from meshkit_chaos.deliver.sending import Sender
-
-API: Final = "https://slack.com/api"
-
-
-class SlackBot(Channel, frozen=True, kw_only=True, tag_field="kind", tag="slack"):
-    """A bot: it edits, answers in threads, and can look whether it wrote. ``channel`` is an id (C…)."""
-
-    channel: str
-    token: SecretRef
-    api: str = API
-
-    def open(self, context: SenderContext) -> Sender:
-        from meshkit_chaos.deliver.channels.slack.sender import open_slack  # noqa: PLC0415  # only the kind that is asked for
-
-        return open_slack(self, context)
 
 
 class SlackText(ChannelKeys):

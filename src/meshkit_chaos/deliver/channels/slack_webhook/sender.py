@@ -12,14 +12,24 @@ from dataclasses import dataclass, field
 from typing import Any, ClassVar
 
 from meshkit_chaos.deliver.action import Action, Delivered, Delivery, Outcome, Receipt, Unsure
+from meshkit_chaos.deliver.channels.channel import Channel
 from meshkit_chaos.deliver.channels.one_way import OneWay, secret_address
-from meshkit_chaos.deliver.channels.owners import Owner
 from meshkit_chaos.deliver.channels.sender_context import SenderContext
 from meshkit_chaos.deliver.channels.slack.blocks import BUDGET, Blocks, pinged, slack_blocks
-from meshkit_chaos.deliver.channels.slack_webhook.settings import SlackWebhook
 from meshkit_chaos.deliver.exchange import HttpExchange, Reply, host_of
-from meshkit_chaos.deliver.sending import Rate, Rendered
+from meshkit_chaos.deliver.owner import Owner
+from meshkit_chaos.deliver.sending import Rate, Rendered, Sender
+from meshkit_chaos.scenario.metric_sources import SecretRef
 from meshkit_chaos.slo import Duration
+
+
+class SlackWebhook(Channel, frozen=True, kw_only=True):
+    """An incoming webhook: one message after the other, no edits, no threads."""
+
+    url: SecretRef
+
+    def open(self, context: SenderContext) -> Sender:
+        return open_slack_webhook(self, context)
 
 
 def open_slack_webhook(settings: SlackWebhook, context: SenderContext) -> SlackWebhookSender:

@@ -17,9 +17,9 @@ from msgspec import Struct, structs
 
 from meshkit_chaos.deliver.budget import Room, fitted
 from meshkit_chaos.deliver.channels.mail_address import plain_address
-from meshkit_chaos.deliver.channels.owners import Owner
 from meshkit_chaos.deliver.escaping import one_line
 from meshkit_chaos.deliver.message import Message, Point, Section, Tone
+from meshkit_chaos.deliver.owner import Owner
 from meshkit_chaos.deliver.sparkline import figures
 from meshkit_chaos.scenario.names import name_key
 

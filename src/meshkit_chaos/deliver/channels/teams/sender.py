@@ -19,14 +19,25 @@ from typing import ClassVar, Final
 from msgspec import structs
 
 from meshkit_chaos.deliver.action import Action, Delivered, Delivery, Outcome, Receipt, Refused, Unsure
+from meshkit_chaos.deliver.channels.channel import Channel
 from meshkit_chaos.deliver.channels.one_way import OneWay, secret_address
-from meshkit_chaos.deliver.channels.owners import Owner
 from meshkit_chaos.deliver.channels.sender_context import SenderContext
 from meshkit_chaos.deliver.channels.teams.card import BUDGET, Card, pinged, teams_card
-from meshkit_chaos.deliver.channels.teams.settings import Teams
 from meshkit_chaos.deliver.exchange import HttpExchange, Reply, host_of
-from meshkit_chaos.deliver.sending import Rate, Rendered
+from meshkit_chaos.deliver.owner import Owner
+from meshkit_chaos.deliver.sending import Rate, Rendered, Sender
+from meshkit_chaos.scenario.metric_sources import SecretRef
 from meshkit_chaos.slo import Duration
+
+
+class Teams(Channel, frozen=True, kw_only=True):
+    """A webhook of the app Workflows in Microsoft Teams."""
+
+    url: SecretRef
+
+    def open(self, context: SenderContext) -> Sender:
+        return open_teams(self, context)
+
 
 NOTE: Final = "a flow was started"
 _ACCEPTED: Final = re.compile(rb"|[1-9][0-9]*")

@@ -18,15 +18,27 @@ import msgspec
 from meshkit_chaos.clock import iso
 from meshkit_chaos.deliver.action import Action, Delivered, Delivery, Occasion, Outcome, Receipt, Ticket, Unsure
 from meshkit_chaos.deliver.budget import Room, fitted
+from meshkit_chaos.deliver.channels.channel import Channel
 from meshkit_chaos.deliver.channels.one_way import OneWay, secret_address
 from meshkit_chaos.deliver.channels.sender_context import SenderContext
-from meshkit_chaos.deliver.channels.webhook.settings import Webhook
 from meshkit_chaos.deliver.escaping import one_line, plain
 from meshkit_chaos.deliver.exchange import HttpExchange, Reply, host_of, json_bytes
 from meshkit_chaos.deliver.message import Message
-from meshkit_chaos.deliver.sending import Rate, Rendered
+from meshkit_chaos.deliver.sending import Rate, Rendered, Sender
 from meshkit_chaos.deliver.signing import HEADER, signature
+from meshkit_chaos.scenario.metric_sources import SecretRef
 from meshkit_chaos.slo import Duration
+
+
+class Webhook(Channel, frozen=True, kw_only=True):
+    """JSON to an address of one's own, signed with a shared secret."""
+
+    url: SecretRef
+    secret: SecretRef
+
+    def open(self, context: SenderContext) -> Sender:
+        return open_webhook(self, context)
+
 
 BUDGET: Final = 256 * 2**10
 _ROOM: Final = Room(title=500, lead=10_000, value=2000, point=2000, command=4000, facts=50, points=1000, sections=50, links=50)

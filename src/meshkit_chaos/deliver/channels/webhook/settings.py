@@ -2,28 +2,9 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
-from meshkit_chaos.deliver.channels.channel import Channel
 from meshkit_chaos.deliver.channels.keys import ChannelKeys, Secret, reference
+from meshkit_chaos.deliver.channels.webhook.sender import Webhook
 from meshkit_chaos.scenario.grammar_values import needed
-from meshkit_chaos.scenario.metric_sources import SecretRef
-
-if TYPE_CHECKING:
-    from meshkit_chaos.deliver.channels.sender_context import SenderContext
-    from meshkit_chaos.deliver.sending import Sender
-
-
-class Webhook(Channel, frozen=True, kw_only=True, tag_field="kind", tag="webhook"):
-    """JSON to an address of one's own, signed with a shared secret."""
-
-    url: SecretRef
-    secret: SecretRef
-
-    def open(self, context: SenderContext) -> Sender:
-        from meshkit_chaos.deliver.channels.webhook.sender import open_webhook  # noqa: PLC0415  # only the kind that is asked for
-
-        return open_webhook(self, context)
 
 
 class WebhookText(ChannelKeys):

@@ -16,6 +16,7 @@ from meshkit_chaos.environments.kinds.compose.notes import UndoNotes
 from meshkit_chaos.environments.kinds.compose.resources import LIMIT_SETTINGS, RESOURCES, ResourceUsage, memory_limit
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import ConditionName, CpuLimit, MemoryLimit, Reading, condition_name
+from meshkit_chaos.faults.figures import Figure
 
 _MEASURE_EVERY_S: Final = 0.25
 
@@ -68,8 +69,8 @@ class ContainerLimits:
             first, last = self._usage.get((member, lever), (ResourceUsage(), ResourceUsage()))
             limit = resource.limit(container.facts["HostConfig"])
             layers = [one.name for one in self._layers(member) if one.lever == lever]
-            figures = resource.figures(limit, first, last) | {"processes outside": float(not limit)}
-            readings |= dict.fromkeys(layers, Reading(lever=lever, figures=figures))
+            figures = resource.figures(limit, first, last) | {Figure.PROCESSES_OUTSIDE: float(not limit)}
+            readings |= dict.fromkeys(layers, Reading.of(lever, figures))
             if limit and not layers:
                 readings[f"{lever} {limit:.12g}"] = Reading(lever=lever)
         return readings

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import Any, Final, Protocol
 
 from meshkit_chaos.faults import ConditionName, MemoryLimit
+from meshkit_chaos.faults.figures import Figure
 
 HostConfig = Mapping[str, Any]
 _USUAL_PERIOD_US: Final = 100_000
@@ -53,7 +54,7 @@ class LimitedResource(Protocol):
         """What sets a limit on a container that had these settings; with its own limit, what restores them."""
         ...
 
-    def figures(self, limit: float, first: ResourceUsage, last: ResourceUsage) -> dict[str, float]:
+    def figures(self, limit: float, first: ResourceUsage, last: ResourceUsage) -> dict[Figure, float]:
         """What faults ask about the time between two looks."""
         ...
 
@@ -69,12 +70,12 @@ class _Processor:
             return {"NanoCpus": round(limit * 1e9)}
         return {"CpuQuota": round(limit * (before["CpuPeriod"] or _USUAL_PERIOD_US)) or -1}
 
-    def figures(self, limit: float, first: ResourceUsage, last: ResourceUsage) -> dict[str, float]:
+    def figures(self, limit: float, first: ResourceUsage, last: ResourceUsage) -> dict[Figure, float]:
         return {
-            "share at most": limit,
-            "share": (last.cpu_ns - first.cpu_ns) / max(1, last.at - first.at),
-            "seconds": (last.at - first.at) / 1e9,
-            "times held back": float(last.held_back - first.held_back),
+            Figure.CPU_SHARE_LIMIT: limit,
+            Figure.CPU_SHARE: (last.cpu_ns - first.cpu_ns) / max(1, last.at - first.at),
+            Figure.SECONDS: (last.at - first.at) / 1e9,
+            Figure.THROTTLED_PERIODS: float(last.held_back - first.held_back),
         }
 
 
@@ -89,9 +90,9 @@ class _Memory:
             return {name: before[name] if before[name] > 0 else _ENDLESS_MEMORY for name in ("Memory", "MemorySwap")}
         return {"Memory": round(limit), "MemorySwap": round(limit) + _SWAP}
 
-    def figures(self, limit: float, first: ResourceUsage, last: ResourceUsage) -> dict[str, float]:
+    def figures(self, limit: float, first: ResourceUsage, last: ResourceUsage) -> dict[Figure, float]:
         full = last.memory >= limit * _AT_THE_LIMIT > 0
-        return {"bytes at most": limit, "times at the limit": float(last.reclaims - first.reclaims or full)}
+        return {Figure.BYTES_LIMIT: limit, Figure.LIMIT_HITS: float(last.reclaims - first.reclaims or full)}
 
 
 def memory_limit(condition: MemoryLimit, usage: ResourceUsage) -> float:

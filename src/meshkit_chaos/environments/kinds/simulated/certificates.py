@@ -9,7 +9,8 @@ from collections.abc import Mapping
 from typing import Final
 
 from meshkit_chaos.faults import Condition, OtherCertificate
-from meshkit_chaos.faults.conditions import REFUSAL, SERVED, WrongCertificate
+from meshkit_chaos.faults.conditions import WrongCertificate
+from meshkit_chaos.faults.figures import Figure
 from meshkit_chaos.slo import Check, CheckResult, HttpCheck
 
 _SAID: Final[dict[WrongCertificate, tuple[int, str]]] = {
@@ -21,9 +22,9 @@ _SAID: Final[dict[WrongCertificate, tuple[int, str]]] = {
 """OpenSSL's number for it, and its words."""
 
 
-def handshake_figures(condition: OtherCertificate) -> dict[str, float]:
+def handshake_figures(condition: OtherCertificate) -> dict[Figure, float]:
     """What a new handshake would have measured."""
-    return {SERVED: 1.0, REFUSAL: float(_SAID[condition.what][0])}
+    return {Figure.CERTIFICATE_SERVED: 1.0, Figure.CERTIFICATE_ERROR: float(_SAID[condition.what][0])}
 
 
 def refused(check: Check, under: Mapping[str, Condition]) -> CheckResult | None:

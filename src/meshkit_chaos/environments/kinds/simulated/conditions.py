@@ -7,7 +7,7 @@ It needs a megabyte of room there and one of memory, and wants all that it can g
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from typing import Final
+from typing import Final, Literal
 
 from meshkit_chaos.environments.kinds.simulated.certificates import handshake_figures
 from meshkit_chaos.faults import (
@@ -18,10 +18,14 @@ from meshkit_chaos.faults import (
     IoLimit,
     MemoryLimit,
     MovedClock,
+    NamedLever,
     OtherCertificate,
+    ProcessHit,
     Reading,
     condition_name,
 )
+from meshkit_chaos.faults.figures import Figure
+from meshkit_chaos.scenario.environment import NamedLeverDescription
 
 _WORK_S: Final = 0.005
 _WRITES: Final = 4096
@@ -30,44 +34,44 @@ _ROOM: Final = 2**20
 
 def readings(under: Mapping[str, Condition]) -> dict[str, Reading]:
     """What is seen of the layers that a member is under."""
-    return {layer: Reading(lever=condition_name(one), figures=dict(figures(one))) for layer, one in sorted(under.items())}
+    return {layer: Reading.of(condition_name(one), figures(one)) for layer, one in sorted(under.items())}
 
 
-def figures(condition: Condition) -> Mapping[str, float]:
+def figures(condition: Condition) -> Mapping[Figure, float]:
     """What a real member's holder would have measured."""
     match condition:
         case CpuLimit(share=share):
             return {
-                "share at most": share,
-                "share": share,
-                "seconds": 1.0,
-                "times held back": 1.0,
-                "processes outside": 0.0,
+                Figure.CPU_SHARE_LIMIT: share,
+                Figure.CPU_SHARE: share,
+                Figure.SECONDS: 1.0,
+                Figure.THROTTLED_PERIODS: 1.0,
+                Figure.PROCESSES_OUTSIDE: 0.0,
             }
         case DescriptorLimit(more=more):
-            return {"open files at most": 20.0 + more, "open files": 20.0 + more, "refusals": 1.0}
+            return {Figure.OPEN_FILES_LIMIT: 20.0 + more, Figure.OPEN_FILES: 20.0 + more, Figure.REJECTED_CALLS: 1.0}
         case MemoryLimit(more=more):
-            return {"bytes more at most": float(more), "times at the limit": 1.0, "processes outside": 0.0}
+            return {Figure.EXTRA_BYTES_LIMIT: float(more), Figure.LIMIT_HITS: 1.0, Figure.PROCESSES_OUTSIDE: 0.0}
         case IoLimit(size=size, operations=operations):
             return {
-                "bytes at most": float(size),
-                "operations at most": float(operations),
-                "bytes": float(size),
-                "operations": float(operations),
-                "threads waiting": 1.0,
-                "seconds": 1.0,
-                "processes outside": 0.0,
+                Figure.BYTES_LIMIT: float(size),
+                Figure.OPERATIONS_LIMIT: float(operations),
+                Figure.BYTES_PER_SECOND: float(size),
+                Figure.OPERATIONS_PER_SECOND: float(operations),
+                Figure.THREADS_WAITING: 1.0,
+                Figure.SECONDS: 1.0,
+                Figure.PROCESSES_OUTSIDE: 0.0,
             }
         case DiskFill(left=left):
-            return {"left then": float(left), "left now": 0.0, "refusals": 1.0}
+            return {Figure.FREE_BYTES_AT_INJECTION: float(left), Figure.FREE_BYTES: 0.0, Figure.REJECTED_CALLS: 1.0}
         case MovedClock(ahead=ahead, gains=gains):
             return {
-                "seconds ahead": ahead,
-                "seconds ahead as asked": ahead,
-                "gains a second": gains,
-                "gains a second as asked": gains,
-                "processes that read it": 1.0,
-                "processes outside": 0.0,
+                Figure.CLOCK_OFFSET: ahead,
+                Figure.CLOCK_OFFSET_REQUESTED: ahead,
+                Figure.CLOCK_DRIFT: gains,
+                Figure.CLOCK_DRIFT_REQUESTED: gains,
+                Figure.CLOCK_READERS: 1.0,
+                Figure.PROCESSES_OUTSIDE: 0.0,
             }
         case OtherCertificate():
             return handshake_figures(condition)
@@ -102,3 +106,21 @@ def kills(condition: Condition) -> bool:
 def can_write(under: Iterable[Condition]) -> bool:
     """Without room for its log a member takes no part in anything."""
     return all(one.left >= _ROOM for one in under if isinstance(one, DiskFill))
+
+
+Felt = Literal["nothing", "unavailable", "restarted", "killed", "new-leader"]
+
+
+def felt(condition: Condition, levers: Mapping[str, NamedLeverDescription]) -> Felt:
+    """``levers``: the operator's own, which say it themselves. What is killed beside its keeper comes back."""
+    match condition:
+        case ProcessHit(act="pause"):
+            return "unavailable"
+        case ProcessHit():
+            return "restarted"
+        case MemoryLimit() | DiskFill() if kills(condition):
+            return "killed"
+        case NamedLever(name=name) if name in levers:
+            return levers[name].simulated
+        case _:
+            return "nothing"

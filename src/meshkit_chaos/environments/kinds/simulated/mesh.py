@@ -10,10 +10,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
-from meshkit_chaos.environments.kinds.simulated import acts
 from meshkit_chaos.environments.kinds.simulated.certificates import in_touch
-from meshkit_chaos.environments.kinds.simulated.clocks import SimulatedClock, let_early_ones_lead
-from meshkit_chaos.environments.kinds.simulated.conditions import can_write
+from meshkit_chaos.environments.kinds.simulated.clocks import SimulatedClock
+from meshkit_chaos.environments.kinds.simulated.conditions import Felt, can_write, felt
 from meshkit_chaos.environments.kinds.simulated.lease import SimulatedLease
 from meshkit_chaos.environments.kinds.simulated.links import SimulatedLinks
 from meshkit_chaos.faults import (
@@ -89,7 +88,7 @@ class Mesh:
             if self.lease is not None and self.leader is not None:
                 leader = self.members[self.leader]
                 self.lease.lead(leader.clock.at(now), late=self.lost_at is not None, reached=self.may_lead(leader, able))
-                let_early_ones_lead(self, able, now)
+                _let_early_ones_lead(self, able, now)
             self.lost_at = None
             return
         willing = sorted(able, key=lambda member: member.stepped_down)
@@ -174,7 +173,7 @@ class Mesh:
                     member.believes_until = now + _STALE_LEADER_NS
                 member.thawed.set()
             case Impose() | Lift():
-                acts.change(self, member, call, now)
+                _change_condition(self, member, call, now)
             case _:
                 pass  # idempotent: it is so already
         self.advance(now)
@@ -187,3 +186,53 @@ class Mesh:
     def is_leader(self, name: str) -> bool:
         member = self.members[name]
         return self.leader == name or self._now < member.believes_until
+
+
+def _let_early_ones_lead(mesh: Mesh, able: list[SimulatedMember], now: int) -> None:
+    """A member by whose clock the lease has ended takes it. Its holder learns of that when it renews it, by its own clock."""
+    lease, holder = mesh.lease, mesh.members[mesh.leader or ""]
+    if lease is None or lease.since is None or not any(member.clock.moved for member in able):
+        return
+    early = [member for member in able if member is not holder and member.clock.at(now) >= lease.ends()]
+    if early and mesh.may_lead(early[0], able):
+        holder.believes_until = now + lease.since + lease.terms.renewed.ns - holder.clock.at(now)
+        mesh.leader, mesh.changes = early[0].name, mesh.changes + 1
+        lease.take(early[0].clock.at(now))
+
+
+def _change_condition(mesh: Mesh, member: SimulatedMember, call: Impose | Lift, now: int) -> None:
+    """Put a member under a condition, or take it back. The same layer twice is felt once."""
+    _shift_clock(member, call, now)
+    if isinstance(call, Lift):
+        member.under.pop(call.layer, None)
+    else:
+        again = member.under.get(call.layer) == call.condition
+        member.under[call.layer] = call.condition
+        if not again:
+            _apply_effect(mesh, member, felt(call.condition, mesh.levers), now)
+    member.stalled = any(felt(condition, mesh.levers) == "unavailable" for condition in member.under.values())
+    if member.stalled:
+        member.thawed.clear()
+    elif not member.paused:
+        member.thawed.set()
+
+
+def _apply_effect(mesh: Mesh, member: SimulatedMember, what: Felt, now: int) -> None:
+    if what == "killed":
+        member.up = False
+    if what == "restarted" and member.up:
+        member.up = False
+        mesh.advance(now)
+        member.up, member.ready_at = True, now + mesh.rejoin_ns
+    if what == "new-leader" and mesh.leader == member.name:
+        for other in mesh.members.values():
+            other.stepped_down = other is member
+        if mesh.lease is not None:
+            mesh.lease.give_back()
+        mesh.leader, mesh.lost_at = None, now
+
+
+def _shift_clock(member: SimulatedMember, call: Impose | Lift, now: int) -> None:
+    """Whoever believes that it leads does so until an instant of its own clock."""
+    by = member.clock.change(call, now)
+    member.believes_until -= by if member.believes_until > now else 0

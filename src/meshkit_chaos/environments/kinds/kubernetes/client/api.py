@@ -22,6 +22,7 @@ from meshkit_chaos.environments.kinds.kubernetes.client.connection import ApiCon
 from meshkit_chaos.environments.kinds.kubernetes.client.kubeconfig import KubeContext
 from meshkit_chaos.environments.kinds.kubernetes.client.resources import Object, at, group_path, name_of
 from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.retry_after import retry_after_seconds
 
 DRY_RUN: Final = {"dryRun": "All"}
 _TRIES: Final = 3
@@ -178,10 +179,10 @@ class KubeApi:
                 continue
             if answer.is_success:
                 return answer.content
-            after = answer.headers.get("retry-after", "")
-            if not left or not after.isdecimal() or int(after) > _LONGEST_RETRY_AFTER_S:
+            after = retry_after_seconds(answer.headers.get("retry-after", ""), self._clock)
+            if not left or after is None or after > _LONGEST_RETRY_AFTER_S:
                 break
-            await asyncio.sleep(int(after))
+            await asyncio.sleep(after)
         raise ApiRefusal(f"{method} {path}", answer)
 
     async def _exchange(self, method: str, target: str, body: Object | None) -> httpx2.Response:

@@ -21,6 +21,7 @@ from meshkit_chaos.environments.kinds.kubernetes.levers.scope import MeshScope, 
 from meshkit_chaos.environments.kinds.kubernetes.pods import MemberPod
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import CpuLimit, MemoryLimit, Reading
+from meshkit_chaos.faults.figures import Figure
 
 _NOTE: Final = "limits-"
 _QUANTITY: Final = re.compile(r"(.*?)([numkMGTPE]|[KMGTPE]i)?")
@@ -146,13 +147,18 @@ class PodLimits:
         if resource == "memory":
             kills = _oom_kills(pod)
             hits += len(kills - self._earlier_kills.get(pod.uid, kills))
-            figures = {"bytes at most": limit, "times at the limit": hits}
+            figures = {Figure.BYTES_LIMIT: limit, Figure.LIMIT_HITS: hits}
         else:
-            figures = {"share at most": limit, "share": seconds and used / seconds, "seconds": seconds, "times held back": hits}
+            figures = {
+                Figure.CPU_SHARE_LIMIT: limit,
+                Figure.CPU_SHARE: seconds and used / seconds,
+                Figure.SECONDS: seconds,
+                Figure.THROTTLED_PERIODS: hits,
+            }
         problem = meter.problem or ("" if seconds else "the helper pod delivered too few samples; hold the fault longer")
-        return Reading(
+        return Reading.of(
             lever="limit-cpu" if resource == "cpu" else "limit-memory",
-            figures={**figures, "processes outside": 0},
+            figures={**figures, Figure.PROCESSES_OUTSIDE: 0},
             unmeasured="" if hits else problem,
         )
 

@@ -25,7 +25,7 @@ from meshkit_chaos.environments.kinds.process.conditions.member_folder import Me
 from meshkit_chaos.environments.state import ports_of
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import Condition, OtherCertificate
-from meshkit_chaos.faults.conditions import REFUSAL, SERVED
+from meshkit_chaos.faults.figures import Figure
 from meshkit_chaos.journal.durable import write_durably
 from meshkit_chaos.scenario.certificates import AUTHORITY, CERT, KEY, Certificates
 from meshkit_chaos.slo.codec import decode, encode
@@ -70,7 +70,7 @@ class OtherCertificates:
         except OSError as error:
             raise EnvironmentProblem(f"the certificate of {member.spec.name} cannot be replaced: {error}") from error
 
-    async def look(self, member: Held) -> Mapping[str, float] | None:
+    async def look(self, member: Held) -> Mapping[Figure, float] | None:
         """Once the member's own certificate was seen to be served again, nothing is in force."""
         if not member.processes or not (member.notes / _OTHER).exists():
             return None
@@ -80,10 +80,13 @@ class OtherCertificates:
             if now is not None and now.digest == own:
                 shutil.rmtree(member.notes / _OTHER, ignore_errors=True)  # others may look at the same time
                 return None
-            return {SERVED: 0.0 if now is None else 1.0}
+            return {Figure.CERTIFICATE_SERVED: 0.0 if now is None else 1.0}
         if now is None:  # it is busy, frozen or starting: what was seen last still counts
             return _seen_last(member)
-        figures = {SERVED: float(now.digest == digest_of(read(member.notes / _OTHER)[CERT])), REFUSAL: float(now.refusal)}
+        figures = {
+            Figure.CERTIFICATE_SERVED: float(now.digest == digest_of(read(member.notes / _OTHER)[CERT])),
+            Figure.CERTIFICATE_ERROR: float(now.refusal),
+        }
         write_durably(member.notes / _SEEN, encode(figures))
         return figures
 
@@ -110,9 +113,9 @@ def _noted(member: Held) -> OtherCertificate | None:
     return None
 
 
-def _seen_last(member: Held) -> Mapping[str, float]:
+def _seen_last(member: Held) -> Mapping[Figure, float]:
     with contextlib.suppress(FileNotFoundError):
-        return decode((member.notes / _SEEN).read_bytes(), dict[str, float])
+        return decode((member.notes / _SEEN).read_bytes(), dict[Figure, float])
     return {}
 
 

@@ -22,7 +22,7 @@ from meshkit_chaos.environments.kinds.process.users import other_account
 from meshkit_chaos.environments.processes import MarkedProcess, find_marked, kill_these
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import Condition, MovedClock
-from meshkit_chaos.faults.conditions import UNOBSERVABLE
+from meshkit_chaos.faults.figures import Figure
 
 _CLOCK: Final = SystemClock()
 _MAY_BE_ENTERED: Final = 0o711
@@ -66,7 +66,7 @@ class OwnClocks:
                 f"the clock of {member.spec.name} cannot be changed: {error.strerror or 'timed out'}"
             ) from error
 
-    async def look(self, member: Held) -> Mapping[str, float] | None:
+    async def look(self, member: Held) -> Mapping[Figure, float] | None:
         file = ClockFile(member.notes)
         if not file.was_ever_moved:
             return None
@@ -75,13 +75,13 @@ class OwnClocks:
             if not moved.since and abs(seen.ahead) <= seen.doubt + _RIGHT_NS:
                 return None
             return {
-                "seconds ahead": round(seen.ahead / 1e9, 6),
-                "seconds ahead as asked": round(moved.at(now) / 1e9, 6),
-                "gains a second": round(await clock.gains(moved.gains / 1e9), 6) if moved.gains else 0.0,
-                "gains a second as asked": moved.gains / 1e9,
-                "processes outside": float(sum(has_machine_clock(process, file.path) for process in member.processes)),
-                "processes that read it": float(sum(has_read(process, moved, now) for process in member.processes)),
-                **({UNOBSERVABLE: 1.0} if any(map(is_out_of_descriptors, member.processes)) else {}),
+                Figure.CLOCK_OFFSET: round(seen.ahead / 1e9, 6),
+                Figure.CLOCK_OFFSET_REQUESTED: round(moved.at(now) / 1e9, 6),
+                Figure.CLOCK_DRIFT: round(await clock.gains(moved.gains / 1e9), 6) if moved.gains else 0.0,
+                Figure.CLOCK_DRIFT_REQUESTED: moved.gains / 1e9,
+                Figure.PROCESSES_OUTSIDE: float(sum(has_machine_clock(process, file.path) for process in member.processes)),
+                Figure.CLOCK_READERS: float(sum(has_read(process, moved, now) for process in member.processes)),
+                **({Figure.UNOBSERVABLE: 1.0} if any(map(is_out_of_descriptors, member.processes)) else {}),
             }
 
     def end(self, member: Held) -> Sequence[str]:

@@ -23,6 +23,7 @@ from meshkit_chaos.environments.kinds.process.inspection import open_files, proc
 from meshkit_chaos.environments.processes import MarkedProcess
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import Condition, DescriptorLimit
+from meshkit_chaos.faults.figures import Figure
 from meshkit_chaos.journal.durable import write_durably
 from meshkit_chaos.slo.codec import decode, encode
 
@@ -71,7 +72,7 @@ class DescriptorLimits:
             (member.notes / _BEFORE).unlink(missing_ok=True)
             (member.notes / _MORE).unlink(missing_ok=True)
 
-    async def look(self, member: Held) -> Mapping[str, float] | None:
+    async def look(self, member: Held) -> Mapping[Figure, float] | None:
         """Of the process that is nearest to its limit: of those that were limited, where there are any."""
         before, ours = _noted(member), _ours(member)
         limits = {process: limit for process in member.processes if (limit := _limit(process)) >= 0}
@@ -81,10 +82,10 @@ class DescriptorLimits:
         room, limit = min((room_below(limits[process], _open(process)), limits[process]) for process in limited or limits)
         waiting = sum(_unaccepted(process) for process in limited if is_out_of_descriptors(process))
         return {
-            "open files at most": float(limit),
-            "open files": float(limit - room),
-            "processes limited": float(len(limited)),
-            "refusals": float(waiting + logged_refusals(member, NO_DESCRIPTORS)),
+            Figure.OPEN_FILES_LIMIT: float(limit),
+            Figure.OPEN_FILES: float(limit - room),
+            Figure.PROCESSES_LIMITED: float(len(limited)),
+            Figure.REJECTED_CALLS: float(waiting + logged_refusals(member, NO_DESCRIPTORS)),
         }
 
     def end(self, member: Held) -> Sequence[str]:

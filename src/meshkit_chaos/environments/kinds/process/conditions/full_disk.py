@@ -16,6 +16,7 @@ from meshkit_chaos.environments.kinds.process.inspection import open_files, proc
 from meshkit_chaos.environments.kinds.process.own_disk import has_disk, lacking_for_disks
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import Condition, DiskFill
+from meshkit_chaos.faults.figures import Figure
 
 _FILE: Final = ".filled-by-meshkit-chaos"
 _THEN: Final = "left"
@@ -45,16 +46,16 @@ class FullDisks:
         except OSError as error:
             raise EnvironmentProblem(f"the disk of {member.spec.name} cannot be filled or freed: {error.strerror}") from error
 
-    async def look(self, member: Held) -> Mapping[str, float] | None:
+    async def look(self, member: Held) -> Mapping[Figure, float] | None:
         file = Path(member.spec.folder) / _FILE
         if not file.exists():
             return None
         room = _room(file.parent)
         return {
-            "left then": float(number_in(member.notes / _THEN)),
-            "left now": float(room),
-            "taken": float(file.stat().st_size),
-            "refusals": float(logged_refusals(member, NO_SPACE) + (0 if room else _stuck_files(member))),
+            Figure.FREE_BYTES_AT_INJECTION: float(number_in(member.notes / _THEN)),
+            Figure.FREE_BYTES: float(room),
+            Figure.DISK_FILLED: float(file.stat().st_size),
+            Figure.REJECTED_CALLS: float(logged_refusals(member, NO_SPACE) + (0 if room else _stuck_files(member))),
         }
 
     def end(self, member: Held) -> Sequence[str]:

@@ -11,6 +11,7 @@ from meshkit_chaos.environments.acts.act import NearHands
 from meshkit_chaos.environments.processes import MarkedProcess
 from meshkit_chaos.environments.state import MemberSpec
 from meshkit_chaos.faults import Condition
+from meshkit_chaos.faults.figures import Figure
 from meshkit_chaos.scenario.environment import EnvironmentDescription
 
 
@@ -52,7 +53,7 @@ class Holder(Protocol):
         """
         ...
 
-    async def look(self, member: Held) -> Mapping[str, float] | None:
+    async def look(self, member: Held) -> Mapping[Figure, float] | None:
         """What is truly in force, in figures that were measured; None where nothing is."""
         ...
 

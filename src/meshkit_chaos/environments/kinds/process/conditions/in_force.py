@@ -147,7 +147,7 @@ class MemberConditions:
                 figures = {}  # whatever is started next is under it
             if figures is not None:
                 layers = layers or [f"{NOBODY} ({name})"]
-                found |= {layer: Reading(lever=name, figures=dict(figures)) for layer in layers}
+                found |= {layer: Reading.of(name, figures) for layer in layers}
         return dict(sorted(found.items()))
 
     def end(self, specs: Mapping[str, MemberSpec]) -> tuple[str, ...]:

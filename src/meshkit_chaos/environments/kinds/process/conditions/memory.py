@@ -24,6 +24,7 @@ from meshkit_chaos.environments.kinds.process.conditions.groups import (
 from meshkit_chaos.environments.kinds.process.conditions.holder import Held
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import Condition, MemoryLimit
+from meshkit_chaos.faults.figures import Figure
 
 _PROC: Final = Path("/proc")
 _IN_ALL: Final = "in-all"
@@ -71,17 +72,17 @@ class MemoryLimits:
             # cgroup v1 rejects a limit below what it cannot reclaim: the member keeps that, and gets no more
             group.enter(self._tree, _limited_to(number_in(group.folder / "memory.usage_in_bytes") + _LEAST))
 
-    async def look(self, member: Held) -> Mapping[str, float] | None:
+    async def look(self, member: Held) -> Mapping[Figure, float] | None:
         folder = MemberGroup(member, "memory").folder
         if folder is None or not (member.notes / _IN_ALL).exists():
             return None
         second, inside = (folder / "memory.max").exists(), processes_in(folder)
         events = figures_in(folder / ("memory.events" if second else "memory.oom_control"))
         return {
-            "bytes more at most": float(number_in(folder / ("memory.max" if second else "memory.limit_in_bytes"))),
-            "times at the limit": float(_times_at_limit(folder) - sum(map(int, words_in(member.notes / _SINCE)[1:]))),
-            "processes killed": float(events.get("oom_kill", 0)),
-            "processes outside": float(sum(process.pid not in inside for process in member.processes)),
+            Figure.EXTRA_BYTES_LIMIT: float(number_in(folder / ("memory.max" if second else "memory.limit_in_bytes"))),
+            Figure.LIMIT_HITS: float(_times_at_limit(folder) - sum(map(int, words_in(member.notes / _SINCE)[1:]))),
+            Figure.PROCESSES_KILLED: float(events.get("oom_kill", 0)),
+            Figure.PROCESSES_OUTSIDE: float(sum(process.pid not in inside for process in member.processes)),
         }
 
     def end(self, member: Held) -> Sequence[str]:

@@ -18,6 +18,7 @@ from meshkit_chaos.environments.kinds.process.conditions.groups import (
 )
 from meshkit_chaos.environments.kinds.process.conditions.holder import Held
 from meshkit_chaos.faults import Condition, CpuLimit
+from meshkit_chaos.faults.figures import Figure
 
 _PERIOD_US: Final = 100_000
 _NO_LIMIT: Final[Limits] = {1: {"cpu.cfs_quota_us": "-1"}, 2: {"cpu.max": f"max {_PERIOD_US}"}}
@@ -55,7 +56,7 @@ class CpuLimits:
             noted = (quota, SystemClock().monotonic_ns(), _used_ns(folder, counted.folder), _held_back(folder))
             (member.notes / _SINCE).write_text(" ".join(map(str, noted)), encoding="ascii")
 
-    async def look(self, member: Held) -> Mapping[str, float] | None:
+    async def look(self, member: Held) -> Mapping[Figure, float] | None:
         group, counted = MemberGroup(member, "cpu").folder, MemberGroup(member, "cpuacct").folder
         if group is None or (quota := _quota(group)) is None:
             return None
@@ -65,11 +66,11 @@ class CpuLimits:
         used_since = _used_ns(group, counted) - used
         seconds = (SystemClock().monotonic_ns() - began) / 1e9
         return {
-            "share at most": quota / _PERIOD_US,
-            "share": used_since / 1e9 / seconds,
-            "seconds": seconds,
-            "times held back": float(_held_back(group) - held_back),
-            "processes outside": float(sum(process.pid not in inside for process in member.processes)),
+            Figure.CPU_SHARE_LIMIT: quota / _PERIOD_US,
+            Figure.CPU_SHARE: used_since / 1e9 / seconds,
+            Figure.SECONDS: seconds,
+            Figure.THROTTLED_PERIODS: float(_held_back(group) - held_back),
+            Figure.PROCESSES_OUTSIDE: float(sum(process.pid not in inside for process in member.processes)),
         }
 
     def end(self, member: Held) -> Sequence[str]:

@@ -26,6 +26,7 @@ from meshkit_chaos.environments.kinds.process.inspection import proc_text
 from meshkit_chaos.environments.kinds.process.own_disk import has_disk, lacking_for_disks
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import Condition, IoLimit
+from meshkit_chaos.faults.figures import Figure
 
 _DEVICES: Final = Path("/sys/dev/block")
 _SECTOR: Final = 512
@@ -65,7 +66,7 @@ class SlowDisks:
             noted = (size, operations, SystemClock().monotonic_ns(), *_done(_device(member)))
             (member.notes / _SINCE).write_text(" ".join(map(str, noted)), encoding="ascii")
 
-    async def look(self, member: Held) -> Mapping[str, float] | None:
+    async def look(self, member: Held) -> Mapping[Figure, float] | None:
         group = self._group(member).folder
         size, operations, began, *before = _since(member)
         if group is None or not began:
@@ -76,13 +77,13 @@ class SlowDisks:
         seconds = (SystemClock().monotonic_ns() - began) / 1e9
         inside = processes_in(group)
         return {
-            "bytes at most": float(size),
-            "operations at most": float(operations),
-            "bytes": max(read, written) / seconds,
-            "operations": max(reads, writes) / seconds,
-            "threads waiting": float(waiting),
-            "seconds": seconds,
-            "processes outside": float(sum(process.pid not in inside for process in member.processes)),
+            Figure.BYTES_LIMIT: float(size),
+            Figure.OPERATIONS_LIMIT: float(operations),
+            Figure.BYTES_PER_SECOND: max(read, written) / seconds,
+            Figure.OPERATIONS_PER_SECOND: max(reads, writes) / seconds,
+            Figure.THREADS_WAITING: float(waiting),
+            Figure.SECONDS: seconds,
+            Figure.PROCESSES_OUTSIDE: float(sum(process.pid not in inside for process in member.processes)),
         }
 
     def end(self, member: Held) -> Sequence[str]:

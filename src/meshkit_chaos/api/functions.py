@@ -1,0 +1,172 @@
+"""The functions of the API. Each checks its arguments and calls the same library code as the command line."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import contextmanager
+from pathlib import Path
+
+from meshkit_chaos.api.jobs import hold_environment, run_job
+from meshkit_chaos.api.results import Environment, GateDecision, Result, ScenarioInfo, to_gate_decision, to_result
+from meshkit_chaos.api.worker import Worker
+from meshkit_chaos.campaign.results import read_results
+from meshkit_chaos.errors import UsageError
+from meshkit_chaos.execution.invocation import MAX_REPEAT, MAX_SEED, RunOptions, TargetOptions, chosen_seed
+from meshkit_chaos.execution.reports import ReportedResults
+from meshkit_chaos.gate.commits import pinned
+from meshkit_chaos.gate.files import read_policy
+from meshkit_chaos.gate.release_check import Gate, check_release, file_sha256
+from meshkit_chaos.gate.subject import Subject
+from meshkit_chaos.history.opening import HISTORY_VARIABLE, PLACE
+from meshkit_chaos.input_files import POLICY, SCENARIOS, load_alone, load_checked
+from meshkit_chaos.plan import fault_steps
+from meshkit_chaos.slo import Duration
+
+StrPath = str | os.PathLike[str]
+
+
+def load_scenarios(file: StrPath = SCENARIOS) -> tuple[ScenarioInfo, ...]:
+    """Load a scenario file and the environment file that it names. Nothing is run. Raises DocumentError with every problem."""
+    return tuple(
+        ScenarioInfo(
+            id=scenario.id,
+            title=scenario.title,
+            tags=scenario.tags,
+            owner=scenario.owner,
+            severity=scenario.severity,
+            faults=tuple(dict.fromkeys(step.fault for step in fault_steps(scenario.steps))),
+            objectives=tuple(objective.id for objective in scenario.objectives),
+        )
+        for scenario in load_checked(Path(file)).scenarios
+    )
+
+
+def run(
+    *scenarios: str,
+    file: StrPath = SCENARIOS,
+    environment: Environment | StrPath | None = None,
+    tags: Iterable[str] = (),
+    variables: Mapping[str, object] | None = None,
+    subject: Mapping[str, object] | None = None,
+    seed: int | None = None,
+    repeat: int | None = None,
+    out: StrPath | None = None,
+    allow_commands: bool = False,
+    wait: str = "0s",
+    history: StrPath | None = None,
+) -> Result:
+    """Run the scenarios with these ids or globs, by default all, as ``meshkit-chaos run`` does.
+
+    The faults are injected by a separate process. If this call is interrupted or this process dies, they are rolled back.
+    A failed scenario is a result, not an exception. Raises ChaosError if nothing could be run.
+    """
+    for name in scenarios:
+        if not isinstance(name, str):
+            hint = 'pass each id as its own argument, and the file as file=: run("a", "b", file="chaos-scenarios.yaml")'  # type: ignore[unreachable]  # callers may be untyped
+            raise UsageError(f"a scenario is {name!r}; expected an id or a glob", hint=hint)
+    _check_range("seed", seed, 0, MAX_SEED)
+    _check_range("repeat", repeat, 1, MAX_REPEAT)
+    target = TargetOptions(
+        file=Path(file),
+        environment=environment.id if isinstance(environment, Environment) else _text(environment),
+        variables=_strings(variables),
+        allow_commands=allow_commands,
+        wait=_duration("wait", wait),
+        history=_history(history),
+    )
+    options = RunOptions(
+        selection=scenarios,
+        tags=(tags,) if isinstance(tags, str) else tuple(tags),
+        seed=chosen_seed(seed, None),
+        repeat=repeat,
+        subject=pinned(_strings(subject), Path()) if subject else {},
+        out=_path(out),
+    )
+    with Worker(run_job, target, options) as worker:
+        return worker.receive(Result)
+
+
+def evaluate(directory: StrPath, *, file: StrPath | None = None) -> Result:
+    """Evaluate the journals in a results directory again. Nothing is written.
+
+    With ``file``, the thresholds come from that scenario file, and the result is marked as a what-if.
+    """
+    out = Path(directory)
+    results = read_results(out, what_if=None if file is None else load_alone(Path(file)))
+    report = out / "report.html"
+    reports = [("report", str(report))] if report.is_file() and not results.verdict.what_if else []
+    return to_result(ReportedResults(out=out, results=results, reports=reports))
+
+
+@contextmanager
+def start_environment(
+    file: StrPath, *, variables: Mapping[str, object] | None = None, allow_commands: bool = False
+) -> Iterator[Environment]:
+    """Deploy the environment in ``file``, and tear it down when the block ends or this process dies.
+
+    An attached environment is only registered. Raises EnvironmentDirty if something could not be torn down.
+    """
+    with Worker(hold_environment, Path(file), _strings(variables), allow_commands) as worker:
+        yield worker.receive(Environment)
+
+
+def check_gate(
+    subject: Mapping[str, object],
+    *,
+    binaries: Iterable[StrPath] = (),
+    policy: StrPath = POLICY,
+    policy_ref: str | None = None,
+    overrides: StrPath | None = None,
+    overrides_ref: str | None = None,
+    allowed_signers: StrPath | None = None,
+    history: StrPath | None = None,
+    artifacts: StrPath | None = None,
+    log: StrPath | None = None,
+) -> GateDecision:
+    """Decide whether the build ``subject``, such as ``{"commit": "9fceb02d"}``, may be released, as ``gate check`` does.
+
+    ``binaries`` are the files to be released. A closed gate is a result, not an exception.
+    """
+    files = [binaries] if isinstance(binaries, str | os.PathLike) else binaries
+    gate = Gate(
+        policy_ref=policy_ref,
+        overrides=_path(overrides),
+        overrides_ref=overrides_ref,
+        signers=_path(allowed_signers),
+        log=_path(log or os.environ.get("MESHKIT_CHAOS_GATE_LOG") or None),
+    )
+    build = Subject(pairs=_strings(subject), members={}, digests=tuple(file_sha256(Path(file)) for file in files))
+    store = _text(artifacts) or os.environ.get("MESHKIT_CHAOS_ARTIFACTS") or None
+    rules = read_policy(Path(policy), policy_ref)
+    return to_gate_decision(check_release(gate, rules, build, history=_history(history), artifacts=store))
+
+
+def _history(location: StrPath | None) -> str:
+    return _text(location) or os.environ.get(HISTORY_VARIABLE) or PLACE
+
+
+def _text(path: StrPath | None) -> str | None:
+    return None if path is None else os.fspath(path)
+
+
+def _path(path: StrPath | None) -> Path | None:
+    return None if path is None else Path(path)
+
+
+def _strings(values: Mapping[str, object] | None) -> dict[str, str]:
+    if missing := [name for name, value in (values or {}).items() if value is None]:
+        raise UsageError(f"the value of {missing[0]!r} is None; expected text", hint="set a value, or leave the key out")
+    return {name: str(value) for name, value in (values or {}).items()}
+
+
+def _check_range(name: str, value: object, low: int, high: int) -> None:
+    if value is not None and not (isinstance(value, int) and low <= value <= high):
+        raise UsageError(f"{name} is {value!r}; expected a whole number from {low} to {high}")
+
+
+def _duration(name: str, text: str) -> Duration:
+    try:
+        return Duration.parse(str(text))
+    except ValueError as error:
+        raise UsageError(f"{name}: {error}") from error

@@ -1,0 +1,52 @@
+"""The work that the API hands to a worker process, because it handles signals and forks."""
+
+from __future__ import annotations
+
+import signal
+from pathlib import Path
+
+from meshkit_chaos.api.results import Environment, to_result
+from meshkit_chaos.api.worker import Caller
+from meshkit_chaos.clock import SystemClock, ulid
+from meshkit_chaos.environments.registry import environment_folder
+from meshkit_chaos.environments.state import STATE
+from meshkit_chaos.environments.syscalls import die_with_parent
+from meshkit_chaos.execution.invocation import NO_TIME, RunOptions, TargetOptions, run_scenarios
+from meshkit_chaos.execution.persistent_environments import deploy_persistent, stop_persistent
+from meshkit_chaos.execution.persistent_target import attach, waited
+from meshkit_chaos.input_files import load_environment_alone
+from meshkit_chaos.run.signals import minded
+from meshkit_chaos.scenario.kinds.table import is_deployed
+from meshkit_chaos.slo import Duration
+
+_TEARDOWN_WAIT = Duration.parse("5m")
+"""How long the teardown waits for a run that is still rolling back on the environment."""
+
+
+def run_job(caller: Caller, target: TargetOptions, options: RunOptions) -> None:
+    """Run the scenarios and send the result. If the caller dies, the run is aborted and rolled back, as on SIGTERM."""
+    die_with_parent(caller.pid, signal.SIGTERM)
+    with run_scenarios(target, options) as reported:
+        caller.send(to_result(reported))
+
+
+def hold_environment(caller: Caller, file: Path, variables: dict[str, str], allow_commands: bool) -> None:
+    """Start the environment, send its addresses, and tear it down once the caller no longer needs it."""
+    described = load_environment_alone(file)
+    names = tuple(member.name for member in described.members)
+    if not is_deployed(described):
+        # The id must be the name: the lock and the dirty mark that protect the system are stored under it.
+        attach(described, variables, environment_id=described.name, allow=allow_commands, wait=NO_TIME)
+        caller.send(Environment(id=described.name, members=names, addresses={}))
+        return
+    environment_id = f"{described.name[:40]}-{ulid(SystemClock())[-8:].lower()}"
+    try:
+        members, addresses = deploy_persistent(
+            described, environment_id, variables=variables, built=None, allow_commands=allow_commands
+        )
+        caller.send(Environment(id=environment_id, members=names or tuple(members), addresses=addresses))
+        caller.wait_until_done()
+    finally:
+        with minded(quiet=True):  # a signal must not cut the teardown short
+            if (environment_folder(environment_id) / STATE).exists():
+                waited(lambda: stop_persistent(environment_id), _TEARDOWN_WAIT)

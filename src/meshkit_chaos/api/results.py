@@ -1,0 +1,178 @@
+"""The values that the API returns. They are copies, so the internal types can change without breaking callers."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+from meshkit_chaos.execution.reports import ReportedResults
+from meshkit_chaos.gate.decision import Decision
+from meshkit_chaos.judge import verdict as internal
+from meshkit_chaos.judge.exit_code import exit_code
+from meshkit_chaos.judge.verdict import VerdictName
+from meshkit_chaos.report.gate_json import decision_json
+from meshkit_chaos.report.gate_text import decision_text
+from meshkit_chaos.report.jsondoc import verdict_json
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ScenarioInfo:
+    """A scenario of a valid scenario file. ``faults`` has the fault kinds, and ``objectives`` the objective ids."""
+
+    id: str
+    title: str
+    tags: tuple[str, ...]
+    owner: str
+    severity: str
+    faults: tuple[str, ...]
+    objectives: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Environment:
+    """A running environment. ``addresses[member][port]`` is ``host:number``; it is empty for an attached environment."""
+
+    id: str
+    members: tuple[str, ...]
+    addresses: Mapping[str, Mapping[str, str]]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Finding:
+    """The result of one objective or check in one run.
+
+    ``seconds`` is the interval that contains the recovery time, if one was measured. Its upper bound is None if the system did
+    not recover. An ``informational`` finding does not count towards the verdict.
+    """
+
+    run: str
+    id: str
+    verdict: VerdictName
+    message: str
+    informational: bool
+    seconds: tuple[float, float | None] | None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ScenarioResult:
+    """The verdict of one scenario, with the findings of all its runs. It is true only if the scenario passed."""
+
+    id: str
+    verdict: VerdictName
+    findings: tuple[Finding, ...]
+
+    def __bool__(self) -> bool:
+        return self.verdict == "pass"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Result:
+    """The result of ``run`` or ``evaluate``. It is true only if it ``passed``.
+
+    ``exit_code`` is what the command would exit with, ``summary`` the table that it would print, and ``data`` the content of
+    verdict.json. ``report`` is the HTML report, if one was written.
+    """
+
+    verdict: VerdictName
+    exit_code: int
+    directory: Path
+    report: Path | None
+    scenarios: Mapping[str, ScenarioResult] = field(repr=False)
+    summary: str = field(repr=False)
+    data: Mapping[str, Any] = field(repr=False)
+
+    @property
+    def passed(self) -> bool:
+        """Whether every scenario passed and the environment was left clean."""
+        return self.exit_code == 0
+
+    def __bool__(self) -> bool:
+        return self.passed
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class GateCheck:
+    """One check of a gate decision. ``code`` identifies its outcome, and ``remedy`` explains how to satisfy it."""
+
+    requirement: str
+    scenario: str
+    code: str
+    blocks: bool
+    message: str
+    remedy: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class GateDecision:
+    """The result of ``check_gate``. It is true only if the gate is ``open``. ``data`` is the output of ``--format json``."""
+
+    open: bool
+    exit_code: int
+    checks: tuple[GateCheck, ...] = field(repr=False)
+    summary: str = field(repr=False)
+    data: Mapping[str, Any] = field(repr=False)
+
+    def __bool__(self) -> bool:
+        return self.open
+
+
+def to_result(reported: ReportedResults) -> Result:
+    """Convert the internal results of an invocation."""
+    verdict = reported.results.verdict
+    report = dict(reported.reports).get("report")
+    scenarios = {
+        scenario.scenario: ScenarioResult(
+            id=scenario.scenario,
+            verdict=scenario.verdict,
+            findings=tuple(
+                _to_finding(run.run, finding) for run in verdict.runs if run.run in scenario.runs for finding in run.findings
+            ),
+        )
+        for scenario in verdict.scenarios
+    }
+    return Result(
+        verdict=verdict.verdict,
+        exit_code=exit_code(verdict),
+        directory=reported.out.absolute(),
+        report=Path(report).absolute() if report else None,
+        scenarios=scenarios,
+        summary=reported.table(),
+        data=json.loads(verdict_json(verdict)),
+    )
+
+
+def _to_finding(run: str, finding: internal.Finding) -> Finding:
+    time = finding.measured
+    return Finding(
+        run=run,
+        id=finding.id,
+        verdict=finding.verdict,
+        message=finding.sentence,
+        informational=finding.informational,
+        seconds=None if time is None else (time.lo / 1e9, None if time.hi is None else time.hi / 1e9),
+    )
+
+
+def to_gate_decision(decision: Decision) -> GateDecision:
+    """Convert an internal gate decision."""
+    checks = tuple(
+        GateCheck(
+            requirement=item.requirement,
+            scenario=item.scenario,
+            code=item.code,
+            blocks=item.blocks,
+            message=item.sentence,
+            remedy=item.remedy,
+        )
+        for item in decision.items
+    )
+    return GateDecision(
+        open=decision.open,
+        exit_code=decision.exit_code,
+        checks=checks,
+        summary=decision_text(decision, colour=False),
+        data=json.loads(decision_json(decision)),
+    )

@@ -1,0 +1,144 @@
+"""A worker process for the API, and the connection between it and its caller.
+
+Running faults involves signal handlers, forks, and a watchdog that kills a hung runner. None of that may happen in the caller's
+process, which can have threads, an event loop and handlers of its own. So the worker is a new interpreter in its own session.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+import os
+import signal
+import subprocess
+import sys
+import traceback
+from collections.abc import Callable
+from dataclasses import dataclass
+from multiprocessing.connection import Connection, Pipe, wait
+from types import TracebackType
+from typing import Final, Self, TypeVar
+
+from meshkit_chaos.environments.syscalls import pidfd_open
+from meshkit_chaos.errors import CannotRun, ChaosError
+from meshkit_chaos.logs import logger, redact
+
+T = TypeVar("T")
+_COMMAND: Final = (sys.executable, "-P", "-m", "meshkit_chaos.api.worker_main")
+
+
+@dataclass(frozen=True, slots=True)
+class _LogMessage:
+    level: int
+    text: str
+
+
+class Worker:
+    """A process that calls ``job(caller, *arguments)``. Leaving the block waits until the process has cleaned up and exited."""
+
+    def __init__(self, job: Callable[..., None], *arguments: object) -> None:
+        self._connection, other = Pipe()
+        with other:
+            command = (*_COMMAND, str(other.fileno()), str(os.getpid()))
+            self._process = subprocess.Popen(
+                command, stdin=subprocess.DEVNULL, pass_fds=[other.fileno()], start_new_session=True
+            )
+        self._connection.send((logger.getEffectiveLevel(), job, arguments))
+        self._answered = False
+
+    def __enter__(self) -> Self:
+        return self
+
+    def receive(self, kind: type[T]) -> T:
+        """Return the job's value, logging its messages meanwhile. Raises the job's exception."""
+        value = self._next()
+        if value is None:
+            raise CannotRun(
+                f"the meshkit-chaos worker process ended unexpectedly, with status {self._process.wait()}",
+                hint="the watchdog rolls back active faults; check with `meshkit-chaos recover`",
+            )
+        if isinstance(value, Exception):
+            raise value
+        assert isinstance(value, kind)
+        self._answered = True
+        return value
+
+    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
+        """A second interrupt stops the waiting, but not the worker's rollback."""
+        with self._connection:
+            if not self._answered:  # the caller was interrupted, or the job failed
+                self._process.terminate()
+            with contextlib.suppress(OSError):
+                self._connection.send(None)
+            late = [message for message in iter(self._next, None) if isinstance(message, Exception)]
+        self._process.wait()
+        if late and self._answered:
+            raise late[0]
+
+    def _next(self) -> object:
+        """Return the next value or exception from the worker, or None once it has exited."""
+        while True:
+            try:
+                message = self._connection.recv()
+            except (EOFError, ConnectionError):
+                return None
+            if not isinstance(message, _LogMessage):
+                return message
+            logger.log(message.level, message.text)
+
+
+class Caller(logging.Handler):
+    """The worker's end of the connection. As a logging handler, it forwards the worker's messages."""
+
+    def __init__(self, connection: Connection, pid: int) -> None:
+        super().__init__()
+        self.pid: Final = pid
+        self._connection = connection
+
+    def send(self, value: object) -> None:
+        """Send a value. A caller that has died must not stop the rollback, so errors are ignored."""
+        assert self.lock is not None
+        with self.lock, contextlib.suppress(OSError):
+            self._connection.send(value)
+
+    def emit(self, record: logging.LogRecord) -> None:
+        if text := record.getMessage().strip("\n"):
+            self.send(_LogMessage(record.levelno, text))
+
+    def wait_until_done(self) -> None:
+        """Block until the caller leaves the worker's block or dies. Its forked children may keep the connection open."""
+        with contextlib.suppress(ProcessLookupError):
+            wait([self._connection, pidfd_open(self.pid)])
+
+
+def serve(descriptor: int, caller_pid: int) -> None:
+    """Receive a job on the connection and do it. This is the main function of the worker process."""
+    os.set_inheritable(descriptor, False)
+    connection = Connection(descriptor)
+    caller = Caller(connection, caller_pid)
+    signal.pthread_sigmask(signal.SIG_SETMASK, ())  # the caller's thread may have blocked signals
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    try:
+        level, job, arguments = connection.recv()
+        logger.setLevel(level)
+        logger.addHandler(caller)
+        job(caller, *arguments)
+    except KeyboardInterrupt:
+        signal.signal(signal.SIGTERM, signal.SIG_IGN)
+        caller.send(CannotRun("the meshkit-chaos worker process was interrupted"))
+    except Exception as error:  # noqa: BLE001  # it is raised again in the caller
+        signal.signal(signal.SIGTERM, signal.SIG_IGN)  # the caller answers an error with this signal
+        caller.send(_transferable(error))
+
+
+def _transferable(error: Exception) -> Exception:
+    """Return the error without secrets, in a form that can be pickled."""
+    if isinstance(error, ChaosError):
+        error.message, error.hint = redact(error.message), redact(error.hint)
+        error.args = (error.message,)
+        return error
+    if isinstance(error, OSError):
+        return error
+    return RuntimeError(
+        f"internal error in the meshkit-chaos worker process:\n{redact(''.join(traceback.format_exception(error)))}"
+    )

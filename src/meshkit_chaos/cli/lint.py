@@ -1,0 +1,67 @@
+"""The command ``lint``: check files without running anything."""
+
+from __future__ import annotations
+
+import dataclasses
+from pathlib import Path
+
+import click
+
+from meshkit_chaos.authoring.lint import lint_files
+from meshkit_chaos.cli.agent_commands import print_commands
+from meshkit_chaos.cli.app import USAGE
+from meshkit_chaos.cli.options import json_text
+from meshkit_chaos.judge.phrases import counted
+from meshkit_chaos.logs import logger
+from meshkit_chaos.scenario.render import github_annotations, render_problems
+
+
+@click.command("lint", epilog="Example: meshkit-chaos lint chaos-scenarios.yaml --env etcd-lab.yaml --exposition metrics.txt")
+@click.argument("files", nargs=-1, type=click.Path(path_type=Path))
+@click.option(
+    "--env",
+    "environment",
+    metavar="ENV",
+    help="Check against this environment instead of the one named in the file. Pass an environment file, or the id of a "
+    "running environment.",
+)
+@click.option(
+    "--format",
+    "form",
+    type=click.Choice(["text", "json", "github"]),
+    default="text",
+    show_default=True,
+    help="The output format.",
+)
+@click.option(
+    "--exposition",
+    type=click.Path(path_type=Path),
+    help="Check the metric names and labels of all queries against this file, a saved copy of a member's /metrics output.  "
+    "[default: `metrics.exposition` in the environment file]",
+)
+@click.option("--live", metavar="URL", help="Check the queries against the Prometheus metrics that this URL serves now.")
+@click.option("--target", is_flag=True, help="Check the queries against the metrics that the members of --env export now.")
+def lint_command(
+    files: tuple[Path, ...], environment: str | None, form: str, exposition: Path | None, live: str | None, target: bool
+) -> int:
+    """Check FILES for errors without running anything. FILES can be scenario, test, environment, policy, override or routes
+    files.
+
+    By default, the command checks chaos-scenarios.yaml and its tests. It makes no network requests, except with --live and
+    --target.
+
+    Exits with code 0 if there are no errors, even if there are warnings, and with code 4 otherwise.
+    """
+    problems, sources = lint_files(files, environment=environment, exposition=exposition, live=live, target=target)
+    match form:
+        case "json":
+            click.echo(json_text([dataclasses.asdict(problem) for problem in problems]))
+        case "github":
+            print_commands(github_annotations(problems))
+        case _:
+            click.echo(render_problems(problems, sources), nl=False)
+    errors = sum(problem.severity == "error" for problem in problems)
+    logger.info(
+        ", ".join((counted(len(sources), "file"), counted(errors, "error"), counted(len(problems) - errors, "warning")))
+    )
+    return USAGE if errors else 0

@@ -1,0 +1,85 @@
+"""The commands ``list faults`` and ``list scenarios``."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from pathlib import Path
+
+import click
+
+from meshkit_chaos.campaign.selection import select
+from meshkit_chaos.cli.groups import CommandGroup
+from meshkit_chaos.cli.options import FILE, FORMAT, TAGS, json_text
+from meshkit_chaos.entry_points import installed_plugins
+from meshkit_chaos.faults import CATALOGUE
+from meshkit_chaos.input_files import load_checked
+from meshkit_chaos.logs import logger
+from meshkit_chaos.plan import fault_steps
+from meshkit_chaos.report.escape import one_line
+
+
+@click.group("list", cls=CommandGroup, epilog="Example: meshkit-chaos list faults")
+def list_command() -> None:
+    """List the available faults, or the scenarios of a file."""
+
+
+@list_command.command("faults", epilog="Example: meshkit-chaos list faults --format json")
+@FORMAT
+def faults_command(form: str) -> int:
+    """List the built-in faults with their parameters, and the faults of installed plug-ins. No plug-in is loaded."""
+    faults = [
+        {
+            "kind": kind,
+            "summary": fault.summary,
+            "parameters": [parameter.name for parameter in fault.parameters],
+            "plugin": None,
+        }
+        for kind, fault in CATALOGUE.items()
+    ]
+    rows = [
+        (kind, fault.summary + (f" [{', '.join(one.name for one in fault.parameters)}]" if fault.parameters else ""))
+        for kind, fault in CATALOGUE.items()
+    ]
+    for kind, package in installed_plugins("faults", built_in=set(CATALOGUE)).items():
+        faults.append({"kind": kind, "summary": "", "parameters": [], "plugin": package})
+        rows.append((kind, f"From the plug-in {package}."))
+    click.echo(json_text(faults) if form == "json" else _columns(rows))
+    return 0
+
+
+@list_command.command("scenarios", epilog="Example: meshkit-chaos list scenarios 'leader-*' --tag smoke")
+@click.argument("selection", nargs=-1)
+@FILE
+@TAGS
+@FORMAT
+def scenarios_command(selection: tuple[str, ...], file: Path, tags: tuple[str, ...], form: str) -> int:
+    """List the scenarios that `run` would select, with their faults, tags and titles. SELECTION is a list of ids or globs, by
+    default all scenarios.
+    """
+    chosen = select(load_checked(file).scenarios, patterns=selection, tags=tags)
+    faults = {scenario.id: list(dict.fromkeys(step.fault for step in fault_steps(scenario.steps))) for scenario in chosen}
+    if form == "json":
+        data = [
+            {
+                "id": scenario.id,
+                "title": scenario.title,
+                "tags": scenario.tags,
+                "owner": scenario.owner,
+                "severity": scenario.severity,
+                "faults": faults[scenario.id],
+                "objectives": [objective.id for objective in scenario.objectives],
+            }
+            for scenario in chosen
+        ]
+        click.echo(json_text(data))
+    elif chosen:
+        rows = [(one.id, ",".join(faults[one.id]) or "-", ",".join(one.tags) or "-", one_line(one.title)) for one in chosen]
+        click.echo(_columns([("ID", "FAULTS", "TAGS", "TITLE"), *rows]))
+    else:
+        logger.warning("no scenario was selected")
+    return 0
+
+
+def _columns(rows: Sequence[Sequence[str]]) -> str:
+    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+    return "\n".join("  ".join(map(str.ljust, row, widths)).rstrip() for row in rows)

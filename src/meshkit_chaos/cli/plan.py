@@ -1,0 +1,78 @@
+"""The command ``plan``: show what a run would do, without doing it."""
+
+from __future__ import annotations
+
+import sys
+from pathlib import Path
+from typing import Final
+
+import click
+
+from meshkit_chaos.cli.options import ENVIRONMENT, FILE, FORMAT, SEED, TAGS, json_text
+from meshkit_chaos.errors import CannotRun
+from meshkit_chaos.execution.plan_inputs import load_for_plan
+from meshkit_chaos.logs import logger
+from meshkit_chaos.slo.codec import builtins
+
+CANNOT_RUN: Final = 2
+
+
+@click.command("plan", epilog="Example: meshkit-chaos plan leader-killed --file chaos-scenarios.yaml --seed 7")
+@click.argument("selection", nargs=-1)
+@FILE
+@ENVIRONMENT
+@TAGS
+@SEED
+@FORMAT
+def plan_command(
+    selection: tuple[str, ...], file: Path, environment: str | None, tags: tuple[str, ...], seed: int | None, form: str
+) -> int:
+    """Show what a run of the SELECTION would do: its timeline, targets and rollback steps, or why it cannot run.
+
+    SELECTION is a list of scenario ids or globs, by default all scenarios. The command does not change the system under test,
+    and runs no command from your files. It may query a container engine or Kubernetes cluster for its capabilities.
+
+    Exits with code 2 if a scenario cannot run.
+    """
+    from meshkit_chaos.campaign.selection import select  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.environments.kinds.driver import driver_of  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.plan import capabilities_of, make_plan  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.report.plan_timeline import timeline  # noqa: PLC0415  # start-up time
+
+    scenarios, described = load_for_plan(file, environment)
+    chosen = select(scenarios.scenarios, patterns=selection, tags=tags)
+    plans, refusals = [], []
+    for scenario in chosen:
+        try:
+            plans.append(make_plan(scenario, described, capabilities_of(described), seed=seed or 0))
+        except CannotRun as error:
+            refusals.append(error.message)
+    driver = driver_of(described)
+    refusals += driver.obstacles(described) if plans else ()
+    refusals += dict.fromkeys(reason for plan in plans for reason in driver.lacking(plan))
+    for warning in driver.warnings(plans) if plans else ():
+        logger.warning(f"warning: {warning}")
+    if form == "json":
+        click.echo(json_text({"plans": [builtins(plan) for plan in plans], "cannot_run": refusals}))
+    else:
+        click.echo("\n\n".join(timeline(plan) for plan in plans))
+        if plans and driver.local:
+            click.echo(f"\n{_carried(len(plans[0].capabilities.members))}")
+        for refusal in refusals:
+            click.echo(f"cannot run: {refusal}", file=sys.stdout)
+    if not chosen:
+        logger.warning("no scenario was selected")
+    return CANNOT_RUN if refusals or not chosen else 0
+
+
+def _carried(members: int) -> str:
+    """Whether this machine is large enough for a mesh that is deployed on it, as far as one can tell before."""
+    from meshkit_chaos.measure.carrying import carries  # noqa: PLC0415  # start-up time
+
+    here = carries()
+    much = (
+        f"; with {members} members, delays of this machine may be mistaken for failures of your system"
+        if members > here.members
+        else ""
+    )
+    return f"a machine like this one can handle {here}{much}"

@@ -1,0 +1,49 @@
+"""The command ``schema``: print the JSON Schema of a file type."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final, cast
+
+import click
+
+from meshkit_chaos.cli.options import json_text
+
+if TYPE_CHECKING:
+    from meshkit_chaos.gate.schema import GateDocument
+    from meshkit_chaos.scenario.schema import DocumentKind
+
+
+_DOCUMENTS: Final = ("scenarios", "environment", "tests", "gate", "overrides", "notify", "verdict", "decision")
+
+
+@click.command("schema", epilog="Example: meshkit-chaos schema scenarios > chaos-scenarios.schema.json")
+@click.argument("document", metavar="[DOCUMENT]", type=click.Choice(_DOCUMENTS), default="scenarios")
+def schema_command(document: str) -> int:
+    """Print the JSON Schema (draft-07) of a file type, for validation and completion in editors.
+
+    DOCUMENT is scenarios (the default), environment, tests, gate, overrides, notify, verdict or decision.
+    """
+    click.echo(json_text(_schema(document)))
+    return 0
+
+
+def _schema(document: str) -> dict[str, Any]:
+    if document == "verdict":
+        from meshkit_chaos.report.jsondoc import verdict_schema  # noqa: PLC0415  # only asked for here
+
+        return verdict_schema()
+    if document == "decision":
+        from meshkit_chaos.report.gate_json import decision_schema  # noqa: PLC0415  # only asked for here
+
+        return decision_schema()
+    if document in ("gate", "overrides"):
+        from meshkit_chaos.gate.schema import gate_schema  # noqa: PLC0415  # imports pydantic's schema writer
+
+        return gate_schema(cast("GateDocument", document))
+    if document == "notify":
+        from meshkit_chaos.deliver.schema import notify_schema  # noqa: PLC0415  # imports pydantic's schema writer
+
+        return notify_schema()
+    from meshkit_chaos.scenario.schema import json_schema  # noqa: PLC0415  # imports pydantic's schema writer
+
+    return json_schema(cast("DocumentKind", document))

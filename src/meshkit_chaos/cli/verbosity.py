@@ -1,0 +1,60 @@
+"""Log output on stderr, and the options ``--verbose`` and ``--quiet``. Data goes to stdout and is never affected."""
+
+from __future__ import annotations
+
+import logging
+import os
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+import click
+
+from meshkit_chaos.logs import clear_redactors, logger
+
+
+class _StderrHandler(logging.Handler):
+    """Prints each message on stderr. A closed pipe or terminal does not stop the command."""
+
+    def emit(self, record: logging.LogRecord) -> None:
+        try:
+            click.echo(("debug: " if record.levelno <= logging.DEBUG else "") + record.getMessage(), err=True)
+        except OSError:
+            os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stderr.fileno())
+
+
+@contextmanager
+def logging_to_stderr() -> Iterator[None]:
+    """Print progress, warnings and errors on stderr inside the block."""
+    handler, level, propagate = _StderrHandler(), logger.level, logger.propagate
+    logger.addHandler(handler)
+    logger.setLevel(logging.INFO)
+    logger.propagate = False
+    try:
+        yield
+    finally:
+        logger.removeHandler(handler)
+        logger.setLevel(level)
+        logger.propagate = propagate
+        clear_redactors()
+
+
+def _set_level(context: click.Context, option: click.Parameter, given: bool) -> None:
+    if not given:
+        return
+    if context.meta.setdefault(__name__, option.name) != option.name:
+        raise click.UsageError("--verbose and --quiet cannot be used together")
+    logger.setLevel(logging.DEBUG if option.name == "verbose" else logging.WARNING)
+
+
+def add_verbosity_options(command: click.Command, *, hidden: bool) -> None:
+    """Add --verbose and --quiet to a command, unless it has them already."""
+    if any(parameter.name == "verbose" for parameter in command.params):
+        return
+    for names, text in (
+        (["--verbose", "-v"], "Also print debug messages on stderr. Every command accepts this option."),
+        (["--quiet", "-q"], "Print only warnings and errors on stderr. Every command accepts this option."),
+    ):
+        command.params.append(
+            click.Option(names, is_flag=True, expose_value=False, callback=_set_level, hidden=hidden, help=text)
+        )

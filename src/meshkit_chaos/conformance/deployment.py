@@ -1,0 +1,40 @@
+"""Deploy an environment file for the checks of the conformance kit."""
+
+from __future__ import annotations
+
+import tempfile
+from collections.abc import AsyncIterator, Callable
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from pathlib import Path
+
+from meshkit_chaos.clock import SystemClock, ulid
+from meshkit_chaos.environments.kinds.driver import EnvironmentRequest, driver_of
+from meshkit_chaos.environments.permission import allowed, commands_of
+from meshkit_chaos.environments.protocol import Environment
+from meshkit_chaos.input_files import load_environment_alone
+
+
+def deploying(file: Path) -> Callable[[], AbstractAsyncContextManager[Environment]]:
+    """Return a function for ``Case.open`` that deploys the environment file afresh, with its commands allowed."""
+
+    @asynccontextmanager
+    async def deploy() -> AsyncIterator[Environment]:
+        description = load_environment_alone(file)
+        with tempfile.TemporaryDirectory(prefix="meshkit-chaos-conformance-") as folder:
+            request = EnvironmentRequest(
+                description=description,
+                folder=Path(folder),
+                id=description.name,
+                marker=ulid(SystemClock()),
+                given={},
+                may_run=allowed(commands_of(description)),
+            )
+            environment = driver_of(description).planned(request)
+            try:
+                await environment.deploy()
+                yield environment
+            finally:
+                await environment.teardown()
+                await environment.close()
+
+    return deploy

@@ -1,0 +1,31 @@
+"""The thresholds of the routes file for grouping, reminders and closing tickets."""
+
+from __future__ import annotations
+
+from msgspec import Struct
+
+from meshkit_chaos.slo import Duration
+
+_DAY = 24 * 3600 * 10**9
+
+
+class NotifyRules(Struct, frozen=True, kw_only=True):
+    """When a cause is reported again, together with others, or as solved.
+
+    * ``storm_at``: the number of causes in one invocation, with something in common, that are reported as one
+    * ``digest_every``: the shortest time between two messages about a cause that continues
+    * ``close_after``: the number of clean results in a row that solve a cause
+    * ``reopen_within``: the time in which a solved cause that comes back is the same one again
+    * ``flapping_after``: the number of reopenings after which only a person closes the ticket
+    * ``unproven_after``: the number of results in a row without evidence (inconclusive, invalid, not run) that are reported
+      like a failure; until then only the summary mentions them
+    * ``expiring_within``: how long before its end an override is reported
+    """
+
+    storm_at: int = 3
+    digest_every: Duration = Duration(7 * _DAY)
+    close_after: int = 3
+    reopen_within: Duration = Duration(14 * _DAY)
+    flapping_after: int = 2
+    unproven_after: int = 3
+    expiring_within: Duration = Duration(3 * _DAY)

@@ -1,0 +1,63 @@
+"""Find and load plug-ins, which installed packages declare as entry points.
+
+A plug-in is imported only when a file names it, so a broken one cannot affect other commands. Callers look up their built-in
+names first, so a plug-in cannot replace one.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Container
+from functools import cache
+from typing import TYPE_CHECKING, Any, Literal, TypeVar
+
+from meshkit_chaos.errors import PluginError
+from meshkit_chaos.logs import logger
+
+if TYPE_CHECKING:
+    from importlib.metadata import EntryPoint
+
+PluginGroup = Literal["faults", "environments", "channels"]
+T = TypeVar("T")
+
+
+def is_installed(group: PluginGroup, name: str) -> bool:
+    return name in _entry_points(group)
+
+
+def installed_plugins(group: PluginGroup, *, built_in: Container[str]) -> dict[str, str]:
+    """Return the package of each usable plug-in, by name. Logs a warning for a plug-in that has a built-in name."""
+    packages = {name: " and ".join(map(_package, points)) for name, points in sorted(_entry_points(group).items())}
+    for name in (name for name in packages if name in built_in):
+        logger.warning(f"warning: the plug-in {name!r} of {packages[name]} is ignored, because that name is built in")
+    return {name: package for name, package in packages.items() if name not in built_in}
+
+
+def load_plugin(group: PluginGroup, name: str, check: Callable[[Any], T]) -> T:
+    """Import an installed plug-in, and return what ``check`` makes of the object. Raises PluginError if either fails."""
+    first, *others = points = _entry_points(group)[name]
+    if others:
+        packages = " and ".join(map(_package, points))
+        raise PluginError(f"the plug-in {name!r} is provided by both {packages}", hint="uninstall all but one of them")
+    logger.debug(f"loading the plug-in {name!r} of {_package(first)} from {first.value}")
+    try:
+        return check(first.load())
+    except (Exception, SystemExit) as error:
+        logger.debug(f"the plug-in {name!r} failed to load", exc_info=True)
+        raise PluginError(
+            f"the plug-in {name!r} of {_package(first)} cannot be loaded: {type(error).__name__}: {error}",
+            hint="fix or upgrade that package; --verbose prints the traceback",
+        ) from error
+
+
+@cache
+def _entry_points(group: PluginGroup) -> dict[str, list[EntryPoint]]:
+    from importlib.metadata import entry_points  # noqa: PLC0415  # start-up time
+
+    found: dict[str, list[EntryPoint]] = {}
+    for point in entry_points(group=f"meshkit_chaos.{group}"):
+        found.setdefault(point.name, []).append(point)
+    return found
+
+
+def _package(point: EntryPoint) -> str:
+    return f"{point.dist.name} {point.dist.version}" if point.dist is not None else point.value

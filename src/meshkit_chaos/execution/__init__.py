@@ -1,0 +1,1 @@
+"""Running scenarios from files: open the environment, hold its lease, run, recover, and write the reports."""

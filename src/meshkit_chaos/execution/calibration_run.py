@@ -1,0 +1,53 @@
+"""Run a calibration on a real environment, under its lease."""
+
+from __future__ import annotations
+
+from contextlib import closing
+from pathlib import Path
+
+from meshkit_chaos.calibration.outages import OUTAGES, Outage
+from meshkit_chaos.calibration.results import CalibrationResult
+from meshkit_chaos.calibration.runner import Calibration, calibrate
+from meshkit_chaos.clock import SystemClock
+from meshkit_chaos.errors import UsageError
+from meshkit_chaos.execution.invocation import NO_TIME, TargetOptions, fresh_folder, lease_for
+from meshkit_chaos.execution.persistent_target import StandingPlace
+from meshkit_chaos.execution.progress import live_progress
+from meshkit_chaos.execution.targets import RunTarget
+from meshkit_chaos.exit_status import note_results_directory
+from meshkit_chaos.logs import add_redactor
+from meshkit_chaos.run.signals import minded
+from meshkit_chaos.slo import Duration
+
+
+def run_calibration(
+    target: TargetOptions, *, only: Outage | None, hold: Duration | None, out: Path | None, allow_outage: bool
+) -> tuple[CalibrationResult, Path]:
+    """Cause each kind of outage, or ``only`` one, and return what the indicators noticed and the directory of the runs."""
+    with live_progress() as progress:
+        place, scenarios = target.open(progress.talk())
+        with closing(place):
+            _require_consent(place, allow_outage=allow_outage)
+            calibration = Calibration(
+                file=scenarios,
+                environment=place.description,
+                capabilities=place.capabilities,
+                outages=(only,) if only else OUTAGES,
+                hold=hold,
+            )
+            place.permit(tuple(calibration.scenarios.values()), allow=target.allow_commands)
+            add_redactor(place.redactor.text)
+            with lease_for(place, target.history, None, wait=NO_TIME) as lease, minded() as signals:
+                folder = fresh_folder(out, parent=Path("chaos-calibration"))
+                note_results_directory(folder)
+                execute = lease.guarded(place.execute) if lease else place.execute
+                return calibrate(calibration, out=folder, execute=execute, clock=SystemClock(), stopped=signals.stopped), folder
+
+
+def _require_consent(place: RunTarget, *, allow_outage: bool) -> None:
+    if isinstance(place, StandingPlace) and not allow_outage:
+        raise UsageError(
+            f"calibrate would take down all {len(place.capabilities.members)} members of {place.description.name} at the same "
+            "time, and that environment was not deployed by this command",
+            hint="add --allow-outage if an outage there is acceptable, or choose a disposable environment with --env FILE",
+        )

@@ -1,0 +1,22 @@
+"""Load the scenarios and the environment for a command that plans but does not run."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from meshkit_chaos.environments.registry import environment_folder, registered
+from meshkit_chaos.input_files import load_both, load_scenarios_for
+from meshkit_chaos.scenario.environment import EnvironmentDescription
+from meshkit_chaos.scenario.model import ScenarioFile
+
+
+def load_for_plan(file: Path, environment: str | None) -> tuple[ScenarioFile, EnvironmentDescription]:
+    """The documents of a plan; ``environment`` is a file, or the id of an environment that is up."""
+    from meshkit_chaos.environments.state import load_state  # noqa: PLC0415  # start-up time
+
+    if environment is not None and not Path(environment).exists() and environment in registered():
+        state = load_state(environment_folder(environment))
+        if state is not None:
+            return load_scenarios_for(file, state.description), state.description
+    scenarios, described, _ = load_both(file, Path(environment) if environment else None)
+    return scenarios, described

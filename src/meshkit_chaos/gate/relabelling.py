@@ -1,0 +1,68 @@
+"""Follow a failed scenario through later changes of its tags, modules and severity.
+
+A policy selects by today's labels, but a result has the labels of its time. Without this, renaming a tag and then deleting the
+scenario would take its failure out of the policy.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+
+from msgspec import structs
+
+from meshkit_chaos.gate.policy import Policy
+from meshkit_chaos.gate.scenario_files import ScenarioFiles
+from meshkit_chaos.gate.selecting import selected
+from meshkit_chaos.history.model import PastScenario
+
+LaterLabels = Callable[[Sequence[PastScenario]], Iterable[PastScenario]]
+"""Given failures, yields the labels of all scenarios in each later version of the scenario files."""
+
+
+def no_later_labels(_failures: Sequence[PastScenario]) -> Iterable[PastScenario]:
+    return ()
+
+
+def relabelled_failures(
+    failures: Sequence[PastScenario],
+    policy: Policy,
+    files: ScenarioFiles | None,
+    *,
+    results: Sequence[PastScenario],
+    later_labels: LaterLabels,
+    other_ids: Mapping[str, tuple[str, ...]],
+) -> Iterator[PastScenario]:
+    """Yield the build's failures again, with the labels that they have had since. ``results`` are the build's."""
+    by_label = [
+        requirement for requirement in policy.requirements if requirement.tags or requirement.modules or requirement.severity
+    ]
+    unselected = [failure for failure in failures if any(not selected(requirement, [failure]) for requirement in by_label)]
+    if files is None or not unselected:
+        return
+    later = list(later_labels(unselected))
+    current = [definition.labels for definition in files.on_trunk or files.defined]
+    tags = _successors(results, current, lambda scenario: scenario.tags)
+    modules = _successors(results, current, lambda scenario: scenario.modules)
+    for failure in unselected:
+        ids = (failure.scenario, *other_ids.get(failure.scenario, ()))
+        for version in (failure, *(version for version in later if version.scenario in ids)):
+            yield structs.replace(
+                failure,
+                tags=tuple(new for tag in version.tags for new in (tag, *tags.get(tag, ()))),
+                modules=tuple(new for module in version.modules for new in (module, *modules.get(module, ()))),
+                severity=version.severity,
+            )
+
+
+def _successors(
+    before: Sequence[PastScenario], current: Sequence[PastScenario], labels: Callable[[PastScenario], tuple[str, ...]]
+) -> dict[str, set[str]]:
+    """Find the labels that were renamed: none of the scenarios that had one still has it, and all of them gained another."""
+    now = {scenario.scenario: set(labels(scenario)) for scenario in current}
+    survivors = [scenario for scenario in before if scenario.scenario in now]
+    renamed = {}
+    for label in {label for scenario in survivors for label in labels(scenario)}:
+        holders = [scenario for scenario in survivors if label in labels(scenario)]
+        if all(label not in now[scenario.scenario] for scenario in holders):
+            renamed[label] = set.intersection(*(now[scenario.scenario] - set(labels(scenario)) for scenario in holders))
+    return renamed

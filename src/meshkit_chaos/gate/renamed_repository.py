@@ -1,0 +1,37 @@
+"""Notice that a renamed repository has become a second project of a history, which would hide its failures from the gate."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Final
+
+from meshkit_chaos.errors import HistoryProblem
+from meshkit_chaos.history.current_project import this_project
+from meshkit_chaos.history.opening import open_history
+from meshkit_chaos.history.projects import NO_PROJECT, PROJECT_VARIABLE, current
+
+_NEWEST: Final = 50
+"""The number of another project's invocations whose commits are looked for in this repository."""
+
+
+def reject_renamed_repository(location: str, *, artifacts: str | None) -> None:
+    """Raises HistoryProblem if an earlier project tested commits of this repository, and neither project has a name."""
+    from meshkit_chaos.gate.commits import full_hash  # noqa: PLC0415  # starts git
+    from meshkit_chaos.history.project_areas import in_index  # noqa: PLC0415  # start-up time
+
+    if (project := this_project()).name or not project.repository:
+        return
+    with open_history(location, artifacts=artifacts, project=NO_PROJECT) as main, main.database.reading() as connection:
+        entries = current(in_index(connection))
+    named = {one.area for one in entries if one.name}
+    unnamed = [one for one in reversed(entries) if one.area not in named]
+    place = next((number for number, one in enumerate(unnamed) if one.repository == project.repository), 0)
+    for other in (one for one in unnamed[:place] if one.area != unnamed[place].area):
+        with open_history(location, artifacts=artifacts, project=other) as history:
+            commits = {one.subject.get("commit", "").lower() for one in history.invocations()[:_NEWEST]}
+        if any(commit and full_hash(commit, Path()).startswith(commit) for commit in commits):
+            raise HistoryProblem(
+                f"the history already has results for this repository's commits, but under another project, {other}",
+                hint=f"if the repository was renamed, set {PROJECT_VARIABLE} to {other} in all jobs, and import the results "
+                "again; if it is a fork, give it a name with `project` in chaos-notify.yaml",
+            )

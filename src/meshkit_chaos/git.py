@@ -1,0 +1,71 @@
+"""Run git. Every git command of the package goes through ``call_git``."""
+
+from __future__ import annotations
+
+import os
+import re
+import shlex
+import subprocess
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+
+from meshkit_chaos.errors import UsageError
+from meshkit_chaos.logs import logger
+
+
+class GitUnavailable(Exception):
+    """Git is not installed, cannot be started, or did not finish in time."""
+
+
+def call_git(
+    arguments: Sequence[str],
+    *,
+    directory: Path = Path(),
+    timeout_s: float = 30,
+    environment: Mapping[str, str] | None = None,
+    stdin: bytes = b"",
+) -> subprocess.CompletedProcess[bytes]:
+    """Run git in ``directory``, in English and without prompts. The caller checks the exit code. Raises GitUnavailable.
+
+    ``environment`` replaces the inherited environment variables.
+    """
+    command = ["git", "-C", str(directory), *arguments]
+    variables = {**(os.environ if environment is None else environment), "LC_ALL": "C", "GIT_TERMINAL_PROMPT": "0"}
+    logger.debug(shlex.join(map(without_password, command)))
+    try:
+        return subprocess.run(command, env=variables, input=stdin, capture_output=True, timeout=timeout_s, check=False)
+    except FileNotFoundError as error:
+        raise GitUnavailable("git is not installed") from error
+    except OSError as error:
+        raise GitUnavailable(f"git cannot be run: {error.strerror}") from error
+    except subprocess.TimeoutExpired as error:
+        raise GitUnavailable(f"git took longer than {timeout_s:g} s in {directory}") from error
+
+
+def what_to_do(said: str) -> str:
+    """What helps where git refuses a repository because of its owner, as in a job's container; empty where it is not that."""
+    found = re.search(r"git config --global --add safe\.directory (?:'[^']*'|[^\s;]+)", said)
+    return f"the checkout belongs to another user: trust it with `{found[0]}`" if found else ""
+
+
+def without_password(text: str) -> str:
+    """Also where the password has a slash or an @ that nobody escaped, or is a parameter of the URL."""
+    text = re.sub(r"://(?:[^/:\s]*:\S*|[^/@\s]+)@", "://***@", text)
+    return re.sub(r"(?<=password=)[^&\s]+", "***", text)
+
+
+def git_text(folder: Path, *arguments: str) -> str:
+    """What git prints, or an empty string if it fails or is not installed."""
+    try:
+        done = run_git(folder, *arguments)
+    except UsageError:
+        return ""
+    return done.stdout.decode("utf-8", "replace").strip() if done.returncode == 0 else ""
+
+
+def run_git(folder: Path, *arguments: str) -> subprocess.CompletedProcess[bytes]:
+    """Ask git about a folder. Raises UsageError where there is no git."""
+    try:
+        return call_git(arguments, directory=folder)
+    except GitUnavailable as error:
+        raise UsageError(str(error), hint="install git, or omit --policy-ref and --overrides-ref") from error

@@ -1,0 +1,44 @@
+"""The logger for progress, warnings and errors, and the redaction of secrets in its messages.
+
+The library only logs. The command line prints the messages on stderr; other programs configure ``logging`` as they like.
+"""
+
+from __future__ import annotations
+
+import logging
+import traceback
+from collections.abc import Callable
+from typing import Final
+
+logger: Final = logging.getLogger("meshkit_chaos")
+"""The only logger of the package. A filter does not apply to child loggers, so their messages would not be redacted."""
+
+_redactors: list[Callable[[str], str]] = []
+
+
+def add_redactor(redactor: Callable[[str], str]) -> None:
+    """Pass every later message through ``redactor``. Call this as soon as a secret has been read."""
+    if redactor not in _redactors:
+        _redactors.append(redactor)
+
+
+def redact(text: str) -> str:
+    """Return the text without the secrets that this process has read."""
+    for redactor in _redactors:
+        text = redactor(text)
+    return text
+
+
+def clear_redactors() -> None:
+    _redactors.clear()
+
+
+def _redact_record(record: logging.LogRecord) -> bool:
+    text = record.getMessage()
+    if record.exc_info and record.exc_info[1] is not None:
+        text += "\n" + "".join(traceback.format_exception(record.exc_info[1]))
+    record.msg, record.args, record.exc_info = redact(text), None, None
+    return True
+
+
+logger.addFilter(_redact_record)

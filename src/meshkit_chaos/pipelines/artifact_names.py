@@ -1,0 +1,48 @@
+"""The pipeline check for artifacts that a rerun of a job cannot publish again."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from typing import Final
+
+from meshkit_chaos.errors import Problem
+from meshkit_chaos.pipelines.definition import Definition, PipelineStep
+from meshkit_chaos.pipelines.job_roles import (
+    calls_of,
+    place_of,
+    problem_at,
+)
+from meshkit_chaos.pipelines.platforms.github import UPLOAD_PAGES
+from meshkit_chaos.pipelines.platforms.table import PLATFORMS
+
+_ATTEMPT: Final = re.compile(r"attempt", re.IGNORECASE)
+
+
+def reused_artifact_names(definition: Definition) -> Iterator[Problem]:
+    """Find artifacts whose name does not contain the number of the attempt."""
+    platform = PLATFORMS[definition.platform]
+    for job in definition.jobs:
+        if not any(calls_of(step) for step in job.steps):
+            continue
+        for step in job.steps:
+            name = _published_as(step)
+            if name is None or _ATTEMPT.search(name):
+                continue
+            if hint := platform.unique_artifact_hint(definition, job, step, name):
+                message = f"a rerun cannot publish the artifact {name} again"
+                yield problem_at(definition, place_of(step.node), "name-used-twice", message, hint)
+
+
+def _published_as(step: PipelineStep) -> str | None:
+    """The name of the artifact that a step publishes and cannot publish again; None where it publishes none."""
+    uses, task = step.text("uses"), step.text("task")
+    if uses.startswith("actions/upload-artifact@"):
+        return None if step.text("with", "overwrite") == "true" else step.text("with", "name") or "artifact"
+    if uses.startswith(UPLOAD_PAGES):
+        return step.text("with", "name") or "github-pages"
+    if step.child("publish") is not None:
+        return step.text("artifact") or "artifact"
+    if task.startswith("PublishPipelineArtifact@"):
+        return step.text("inputs", "artifact") or step.text("inputs", "artifactName") or "artifact"
+    return None

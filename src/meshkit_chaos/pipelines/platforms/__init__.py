@@ -1,0 +1,1 @@
+"""The CI platforms: one ``CiPlatform`` each, registered in ``table.py``."""

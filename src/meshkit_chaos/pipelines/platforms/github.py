@@ -1,0 +1,160 @@
+"""GitHub Actions: workflows and composite actions."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+from typing import Final
+
+from meshkit_chaos.errors import Problem, UsageError
+from meshkit_chaos.logs import logger
+from meshkit_chaos.pipelines.approvals import approver
+from meshkit_chaos.pipelines.definition import Definition, Job, PipelineStep, below, items_of, names_in, text_of
+from meshkit_chaos.pipelines.job_roles import called, for_enterprise
+from meshkit_chaos.pipelines.platforms.github_checks import github_problems, release_condition
+from meshkit_chaos.pipelines.platforms.platform import CiPlatform, Level
+from meshkit_chaos.pipelines.settings import Cluster
+from meshkit_chaos.scenario.yaml_positions import Node
+
+UPLOAD_PAGES: Final = "actions/upload-pages-artifact@"
+
+
+class GitHub(CiPlatform):
+    """GitHub Actions, on github.com or an Enterprise Server."""
+
+    def parse(self, root: Node, *, path: str, lines: tuple[str, ...]) -> Definition | None:
+        if (node := root.child("jobs")) is not None and isinstance(node.data, dict):
+            jobs = tuple(_github_jobs(root))
+        elif below(root, "runs", "steps") is not None:
+            jobs = (_action(root),)
+        else:
+            return None
+        reusable = below(root, "on", "workflow_call") is not None
+        return Definition(path=path, platform=self.name, reusable=reusable, jobs=jobs, root=root, lines=lines)
+
+    def shell_options(self, step: PipelineStep) -> tuple[bool, bool]:
+        errexit = "{0}" not in step.shell or re.search(r"\s-\w*e", step.shell) is not None
+        return errexit, step.shell == "bash" or "pipefail" in step.shell
+
+    def own_problems(self, definition: Definition) -> Iterator[Problem]:
+        return github_problems(definition)
+
+    def release_condition(self, job: Job, gates: Mapping[str, Job]) -> str:
+        return release_condition(job, gates)
+
+    def can_succeed_undecided(self, gate: Job) -> bool:
+        return bool(called(gate))  # a called workflow succeeds even if its jobs were skipped
+
+    def unique_artifact_hint(self, definition: Definition, job: Job, step: PipelineStep, name: str) -> str | None:
+        if for_enterprise(definition):
+            return None
+        unique = f"{name}-${{{{ github.run_attempt }}}}"
+        if not step.text("uses").startswith(UPLOAD_PAGES):
+            return f"name: {unique}, and where it is downloaded `pattern: {name}-*`"
+        output = f"at the job `outputs: {{pages: '{unique}'}}`, and at deploy-pages"
+        return f"name: {unique}, {output} `artifact_name: ${{{{ needs.{job.id}.outputs.pages }}}}`"
+
+    def annotation(self, level: Level, line: str) -> str:
+        return f"::{level} title=meshkit-chaos::{line.replace('%', '%25')}"
+
+    def publish_summary(self, markdown: Path) -> str:
+        if page := os.environ.get("GITHUB_STEP_SUMMARY"):
+            with Path(page).open("ab") as file:
+                file.write(markdown.read_bytes())
+        else:
+            logger.warning("GITHUB_STEP_SUMMARY is not set, so no summary page was written")
+        return ""
+
+    def approver(self, approvals: bytes, *, environment: str, authors: tuple[str, ...]) -> str:
+        if not environment:
+            hint = "pass the name of the GitHub deployment environment whose approval should count"
+            raise UsageError("--environment is missing", hint=hint)
+        return approver(approvals, environment=environment, authors=authors)
+
+    def secret_name_problem(self, name: str) -> str | None:
+        reserved = name.upper().startswith("GITHUB_") and name != self.job_token
+        return "rename the variable, because GitHub reserves names that start with GITHUB_" if reserved else None
+
+    def cluster_secret_notes(self, cluster: Cluster) -> Iterator[str]:
+        if names := (*cluster.secret_files, *cluster.secrets):
+            yield f"{cluster.id}: give the GitHub environment chaos-cluster-{cluster.id} the secrets {', '.join(names)}"
+
+    def repository_notes(self, repository: Path) -> Iterator[str]:
+        if host := _server(repository):
+            yield (
+                f"if {host} is a GitHub Enterprise Server, it supports neither these artifact actions nor `queue`, and has no "
+                "hosted runners; see docs/ci.md for the changes that it needs"
+            )
+
+
+def _workflows(*names: str) -> dict[str, str]:
+    return {f"{name}.yml.j2": f".github/workflows/chaos-{name}.yml" for name in names}
+
+
+GITHUB: Final = GitHub(
+    name="github",
+    title="GitHub",
+    templates={
+        **_workflows("nightly", "on-demand", "release-gate", "pull-request", "recover"),
+        "setup.yml.j2": ".github/actions/chaos-setup/action.yml",
+    },
+    notification_templates=_workflows("tell", "watch"),
+    comparison_templates=_workflows("compare", "compare-comment"),
+    condition_key="if",
+    tolerance_key="continue-on-error",
+    untrusted_value=re.compile(
+        r"\$\{\{(?:(?!\}\}).)*?\b(?:inputs|github\.event|github\.head_ref|github\.ref_name|matrix|vars|steps|needs)\b.*?\}\}"
+    ),
+    job_token="GITHUB_TOKEN",  # noqa: S106  # the name of a variable
+    secrets_place="the repository",
+    schedule_warning="in a public repository, GitHub disables schedules after 60 days without activity, including that of "
+    "chaos-watch",
+    single_runner_hint=None,
+    no_pages_hint=None,
+)
+
+
+def _github_jobs(root: Node) -> Iterator[Job]:
+    jobs = root.child("jobs")
+    assert jobs is not None
+    assert isinstance(jobs.children, dict)
+    for name, node in jobs.children.items():
+        shell = text_of(below(node, "defaults", "run", "shell")) or text_of(below(root, "defaults", "run", "shell"))
+        yield Job(
+            id=name,
+            node=node,
+            place=(jobs.keys or {}).get(name, (node.line, node.column)),
+            steps=tuple(_github_step(step, shell) for step in items_of(node.child("steps"))),
+            needs=names_in(node.child("needs")),
+            condition=node.child("if"),
+            tolerant=node.child("continue-on-error"),
+        )
+
+
+def _github_step(node: Node, shell: str) -> PipelineStep:
+    return PipelineStep(
+        node=node, script=node.child("run") or below(node, "with", "script"), shell=text_of(node.child("shell")) or shell
+    )
+
+
+def _action(root: Node) -> Job:
+    steps = below(root, "runs", "steps")
+    return Job(
+        id="runs", node=root, place=(root.line, root.column), steps=tuple(_github_step(step, "") for step in items_of(steps))
+    )
+
+
+_ORIGIN: Final = re.compile(
+    r'^\[remote "origin"\][^\[]*?^\s*url\s*=\s*(?:\w+://)?(?:[^@/\s]*@)?(?P<host>\w[\w-]*\.[\w.-]+)[:/]', re.MULTILINE
+)
+_HOSTED: Final = ("github.com", ".github.com", ".ghe.com")
+
+
+def _server(folder: Path) -> str:
+    """The host of the repository's origin where that is not GitHub's own; empty where it is, or nobody can tell."""
+    config = folder / ".git/config"
+    found = _ORIGIN.search(config.read_text(encoding="utf-8", errors="replace")) if config.is_file() else None
+    host = found["host"].lower() if found else ""
+    return "" if host.endswith(_HOSTED) else host

@@ -1,0 +1,12 @@
+"""The table of CI platforms. A pipeline file belongs to the first platform that recognises it."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final
+
+from meshkit_chaos.pipelines.platforms.azure import AZURE
+from meshkit_chaos.pipelines.platforms.github import GITHUB
+from meshkit_chaos.pipelines.platforms.platform import CiPlatform
+
+PLATFORMS: Final[Mapping[str, CiPlatform]] = {platform.name: platform for platform in (GITHUB, AZURE)}

@@ -1,0 +1,31 @@
+"""``pipelines init --matrix``: the settings that follow from the clusters, and what people must set up for them."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from msgspec import structs
+
+from meshkit_chaos.errors import UsageError
+from meshkit_chaos.input_files import read_document, refused
+from meshkit_chaos.pipelines.matrix import load_matrix
+from meshkit_chaos.pipelines.setup.secrets import secrets_of_runs
+
+
+def settings_of_matrix(folder: Path, name: str, platform: str) -> dict[str, object]:
+    """Each cluster gets the secrets that its environment reads, too. Raises UsageError and DocumentError."""
+    if not name.isprintable():  # it is repeated in a comment of each definition
+        raise UsageError(f"--matrix {name!r} contains a control character", hint="rename the file")
+    path = folder / name
+    data = read_document(path)
+    loaded = load_matrix(data, path=str(path), platform=platform)
+    if loaded.value is None:
+        raise refused(loaded.problems, {str(path): data})
+    environments = tuple(dict.fromkeys(one.environment for one in loaded.value))
+    files = {file for one in loaded.value for file in one.secret_files}
+    read = {one: [name for name in secrets_of_runs((folder / one,), platform) if name not in files] for one in environments}
+    clusters = tuple(
+        structs.replace(one, secrets=tuple(dict.fromkeys((*read[one.environment], *one.secrets)))) for one in loaded.value
+    )
+    secrets = tuple(dict.fromkeys(secret for one in clusters for secret in one.secrets))
+    return {"clusters": clusters, "environments": environments, "run_secrets": secrets}

@@ -1,0 +1,68 @@
+"""Which variables hold secrets that pipelines must hand on: those that channels read, and those that environments read."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+
+from msgspec import Struct, structs
+
+from meshkit_chaos.errors import UsageError
+from meshkit_chaos.input_files import read_document, refused
+from meshkit_chaos.pipelines.platforms.table import PLATFORMS
+from meshkit_chaos.scenario.environment import EnvironmentDescription, SecretSource
+from meshkit_chaos.scenario.load import load_environment
+from meshkit_chaos.scenario.metric_sources import SecretRef
+
+
+def secrets_of_routes(path: Path, platform: str) -> dict[str, object]:
+    """The variables that a routes file's channels read. On GitHub its own token is none of them: every job has one."""
+    from meshkit_chaos.deliver.load import load_routing  # noqa: PLC0415  # only here
+
+    data = read_document(path)
+    loaded = load_routing(data, path=str(path))
+    if loaded.value is None:
+        raise refused(loaded.problems, {str(path): data})
+    names = loaded.value.variables()
+    _possible(names, path, platform)
+    token = PLATFORMS[platform].job_token
+    return {"secrets": tuple(name for name in names if name != token), "tickets": token in names}
+
+
+def secrets_of_runs(paths: tuple[Path, ...], platform: str) -> tuple[str, ...]:
+    """The variables that environments read, each once. One that is no file, or wrong, names none."""
+    found: dict[str, None] = {}
+    for path in paths:
+        described = load_environment(path.read_bytes(), path=str(path)).value if path.is_file() else None
+        if described is not None:
+            names = tuple(one.env for one in _references(described) if one.env)
+            _possible(names, path, platform)
+            found |= dict.fromkeys(names)
+    return tuple(found)
+
+
+def files_of(described: EnvironmentDescription) -> tuple[str, ...]:
+    """The files that an environment reads secrets from."""
+    return tuple(dict.fromkeys(one.file for one in _references(described) if one.file))
+
+
+def _possible(names: tuple[str, ...], path: Path, platform: str) -> None:
+    for name in names:
+        if hint := PLATFORMS[platform].secret_name_problem(name):
+            raise UsageError(f"{path}: {name} cannot be a secret on {PLATFORMS[platform].title}", hint=hint)
+
+
+def _references(value: object) -> Iterator[SecretRef | SecretSource]:
+    """Every one below a value."""
+    match value:
+        case SecretRef() | SecretSource():
+            yield value
+        case Struct():
+            for below in structs.astuple(value):
+                yield from _references(below)
+        case dict():
+            for below in value.values():
+                yield from _references(below)
+        case tuple():
+            for below in value:
+                yield from _references(below)

@@ -1,0 +1,110 @@
+"""A plan as people read it: what happens when, to whom, and how it is undone. Pure."""
+
+from __future__ import annotations
+
+from meshkit_chaos.faults import CATALOGUE, ParameterValue
+from meshkit_chaos.judge.phrases import counted, say_moment
+from meshkit_chaos.plan import AdjustNode, HoldNode, InjectNode, LeftOutNode, Node, Plan, RevertNode, UntilNode, target_words
+from meshkit_chaos.scenario.kinds.table import is_deployed
+from meshkit_chaos.slo import Duration, Objective
+
+
+def timeline(plan: Plan) -> str:
+    """Instants are the earliest ones; waits for a condition make all that follows later."""
+    scenario = plan.scenario
+    steady = scenario.steady_state
+    waited = f", waiting up to {steady.within} for such a period" if steady.within.ns else ""
+    moment = say_moment(plan.moment.ns, plan.window.ns)
+    members = counted(len(plan.capabilities.members), "member")
+    out = [
+        f"{scenario.id}: {scenario.title}",
+        f"  environment  {plan.environment.name} ({plan.environment.kind}, {members})",
+        f"  seed         {plan.seed}   {_reach(plan)}   limit {plan.limit}",
+        "",
+        _begin(plan),
+    ]
+    if not plan.quiet:
+        out.append(f"  {'baseline':<11} {steady.lasting} with {', '.join(steady.indicators)} good throughout{waited}")
+        out += [f"  {'offset':<11} injects {moment}; the steady state must hold until then"] if moment else []
+    starts = _starts(plan)
+    for node in plan.nodes:
+        out.append(f"  {_clock(starts[node.id]):<11} {_say(node, plan)}")
+    if not plan.quiet:
+        out.append(f"  {'settle':<11} until every objective has been observed for long enough")
+        out.append(
+            f"  {'verify':<11} every member is back to its original state{_verified(plan)}, within {scenario.rollback.within}"
+        )
+    out.append("")
+    out += [f"  objective    {_objective(objective)}" for objective in scenario.objectives]
+    rails = scenario.guard_rails if not plan.quiet else ()
+    out += [f"  guard rail   abort if {guard.indicator} is bad for {guard.bad_for}" for guard in rails]
+    for indicator in scenario.indicators:
+        out.append(f"  indicator    {indicator.name} ({indicator.kind}): {indicator.measures} {indicator.band}")
+    if scenario.repeats.up_to > 1:
+        out.append(
+            f"  repeats      up to {scenario.repeats.up_to} runs; the scenario fails if {scenario.repeats.fail_at} of them "
+            f"{'fails' if scenario.repeats.fail_at == 1 else 'fail'}"
+        )
+    return "\n".join(out)
+
+
+def _reach(plan: Plan) -> str:
+    if plan.quiet:
+        return "no faults are injected"
+    return f"blast radius {counted(plan.blast_radius, 'member')} at a time"
+
+
+def _begin(plan: Plan) -> str:
+    if not is_deployed(plan.environment):
+        return f"  {'attach':<11} to the running system; nothing is deployed"
+    return f"  {'deploy':<11} every member, until ready"
+
+
+def _starts(plan: Plan) -> dict[str, int]:
+    ends: dict[str, int] = {}
+    starts: dict[str, int] = {}
+    for node in plan.nodes:
+        starts[node.id] = max((ends[name] for name in node.after), default=0)
+        ends[node.id] = starts[node.id] + (node.lasting.ns if isinstance(node, HoldNode) else 0)
+    return starts
+
+
+def _clock(ns: int) -> str:
+    return f"+{Duration(ns)}"
+
+
+def _say(node: Node, plan: Plan) -> str:
+    match node:
+        case InjectNode():
+            fault = CATALOGUE[node.step.fault].given(node.step.parameters)
+            undo = " then ".join(fault.undone_by)
+            undone = any(isinstance(item, RevertNode) and item.injection == node.id for item in plan.nodes)
+            when = "in a later step" if undone else "during the rollback"
+            given = "".join(f" {name}={_value(value)}" for name, value in node.step.parameters.items())
+            undone_by = f"reverted with {undo} {when}, or after {node.deadline} at the latest"
+            return f"{fault.kind} {target_words(node)}{given} [{node.id}]; {undone_by}"
+        case AdjustNode(step=step):
+            ramp = step.ramp
+            assert ramp is not None
+            return f"{step.fault} [{node.injection}] with {ramp.parameter}={_value(step.parameters[ramp.parameter])}"
+        case HoldNode():
+            return f"{'watch for' if plan.quiet else 'wait'} {node.lasting}"
+        case UntilNode():
+            return f"wait until {node.indicator} is {node.state}, at most {node.timeout}"
+        case RevertNode():
+            return f"revert {node.injection}"
+        case LeftOutNode():
+            return f"skip the {'undo of ' if node.undo else ''}{node.fault} [{node.injection}]"
+
+
+def _value(value: ParameterValue) -> str:
+    return f"{value:g}" if isinstance(value, float) else str(value)
+
+
+def _verified(plan: Plan) -> str:
+    names = plan.scenario.rollback.verify
+    return f" and {', '.join(names)} good" if names else ""
+
+
+def _objective(objective: Objective) -> str:
+    return f"{objective.id}: {objective.type.describe(objective)}{' (informational)' if objective.informational else ''}"

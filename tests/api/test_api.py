@@ -1,0 +1,101 @@
+"""The Python API gives the same results as the command line."""
+
+import asyncio
+import json
+import logging
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import pytest
+
+from meshkit_chaos import api
+from meshkit_chaos.cli.app import run as command
+
+
+def test_scenarios_are_loaded_without_running_them():
+    """Each has its id, faults and objectives."""
+    killed, frozen = api.load_scenarios("real.yaml")
+    assert (killed.id, killed.faults, killed.objectives, frozen.faults) == (
+        "killed",
+        ("kill",),
+        ("recover-answers",),
+        ("pause",),
+    )
+
+
+@pytest.mark.parametrize(("file", "verdict", "code"), [("chaos-scenarios.yaml", "pass", 0), ("strict.yaml", "fail", 1)])
+def test_a_run_agrees_with_the_command(file, verdict, code):
+    """The result is true only for a pass, and evaluating its directory gives the same."""
+    result = api.run("leader-*", file=file, seed=7, subject={"version": 3}, out="api")
+    assert command(["run", "--file", file, "--seed", "7", "--out", "cli"]) == result.exit_code == code
+    assert (result.verdict, bool(result), bool(result.scenarios["leader-killed"])) == (verdict, not code, not code)
+    assert result.data == json.loads(Path("api/verdict.json").read_text())
+    assert result.data["subject"] == {"version": "3"}
+    assert result.report == Path("api/report.html").absolute()
+    times = [[one.seconds for one in found.scenarios["leader-killed"].findings] for found in (result, api.evaluate("cli"))]
+    assert times[0] == times[1]
+    assert any(times[0])
+    assert api.evaluate("api").data == result.data
+
+
+def test_a_what_if_is_marked_and_not_stored():
+    """Stricter thresholds fail the recorded run."""
+    passed = api.run(out="out")
+    result = api.evaluate("out", file="strict.yaml")
+    assert (result.verdict, result.data["what_if"], result.report) == ("fail", True, None)
+    assert json.loads(Path("out/verdict.json").read_text()) == passed.data
+
+
+@pytest.mark.parametrize(
+    ("arguments", "options", "error"),
+    [
+        ((), {"file": "absent.yaml"}, api.UsageError),
+        ((), {"file": "servers.yaml"}, api.DocumentError),
+        ((), {"tags": "no-such-tag"}, api.ChaosError),
+        ((), {"environment": "absent"}, api.UsageError),
+        ((), {"repeat": 0}, api.UsageError),
+        ((), {"seed": "7"}, api.UsageError),
+        ((), {"wait": 5}, api.UsageError),
+        ((), {"subject": {"commit": None}}, api.UsageError),
+        ((["leader-killed"],), {}, api.UsageError),
+    ],
+)
+def test_a_mistake_raises_its_own_error(arguments, options, error):
+    """The error arrives from the worker process with its message, and no results directory is left."""
+    with pytest.raises(error) as raised:
+        api.run(*arguments, **options)
+    assert str(raised.value) == raised.value.message != ""
+    assert not Path("chaos-results").exists()
+
+
+def test_it_can_be_called_from_a_thread_and_from_an_event_loop():
+    """The caller needs neither the main thread nor its own signal handlers."""
+
+    async def in_loop():
+        return api.run(out="loop")
+
+    with ThreadPoolExecutor() as pool:
+        assert pool.submit(api.run, out="thread").result()
+    assert asyncio.run(in_loop())
+
+
+def test_progress_is_logged_and_never_printed(caplog, capfd):
+    """The worker's messages arrive at the caller's logger."""
+    capfd.readouterr()
+    with caplog.at_level(logging.INFO, "meshkit_chaos"):
+        api.run()
+    assert any("pass" in message for message in caplog.messages)
+    assert tuple(capfd.readouterr()) == ("", "")
+
+
+@pytest.mark.parametrize(("file", "code"), [("chaos-scenarios.yaml", 0), ("strict.yaml", 1), (None, 2)])
+def test_the_gate_agrees_with_the_command(file, code):
+    """A pass opens it; a failure and a missing result do not."""
+    Path("chaos-gate.yaml").write_text(
+        "version: 1\nmatch: commit\nsimulated: accepted\nrequirements: [{id: all, scenarios: ['*']}]"
+    )
+    result = api.run(file=file or "chaos-scenarios.yaml", subject={"commit": "9fceb02d" if file else "0badc0de"})
+    assert command(["history", "import", str(result.directory)]) == 0
+    decision = api.check_gate({"commit": "9fceb02d"})
+    assert decision.exit_code == code == command(["gate", "check", "--subject", "commit=9fceb02d"])
+    assert bool(decision) == decision.data["open"] == (not any(check.blocks for check in decision.checks)) == (code == 0)

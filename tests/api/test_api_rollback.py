@@ -1,0 +1,97 @@
+"""With the API, faults on real processes are rolled back whatever happens to the caller, and the caller is never killed."""
+
+import contextlib
+import os
+import signal
+import subprocess
+import sys
+import time
+import urllib.request
+from pathlib import Path
+
+import pytest
+
+from meshkit_chaos import api
+from meshkit_chaos.environments.registry import registered
+
+pytestmark = [pytest.mark.slow, pytest.mark.lab]
+
+CALLER = """
+import sys
+from meshkit_chaos import api
+try:
+    print(api.run("frozen", file="real.yaml", environment=sys.argv[1], out="out").verdict)
+except KeyboardInterrupt:
+    print("interrupted")
+except api.CannotRun:
+    print("worker died")
+"""
+
+
+def wait_for(condition):
+    for _ in range(1800):
+        if found := condition():
+            return found
+        time.sleep(0.05)
+    pytest.fail("the condition never held")
+
+
+def answers(environment):
+    with contextlib.suppress(OSError), urllib.request.urlopen(f"http://{environment.addresses['a']['http']}/", timeout=1):
+        return True
+    return False
+
+
+def children(pid):
+    return [int(child) for child in Path(f"/proc/{pid}/task/{pid}/children").read_text().split()]
+
+
+def injected():
+    return any("fault.injected" in journal.read_text() for journal in Path("out").rglob("journal.jsonl"))
+
+
+def test_an_environment_serves_several_runs_and_is_then_removed():
+    """It is removed after an exception in the block, too."""
+    with contextlib.suppress(ZeroDivisionError), api.start_environment("servers.yaml") as environment:
+        assert environment.members == ("a", "b")
+        for _ in range(2):
+            result = api.run("killed", file="real.yaml", environment=environment)
+            assert result, result.summary
+        assert answers(environment)
+        raise ZeroDivisionError
+    assert not answers(environment)
+    assert not registered()
+
+
+@pytest.mark.parametrize(
+    ("victim", "number", "output"),
+    [
+        ("caller", signal.SIGINT, "interrupted"),
+        ("caller", signal.SIGKILL, ""),
+        ("worker", signal.SIGKILL, "worker died"),
+        ("runner", signal.SIGKILL, "inconclusive"),
+    ],
+)
+def test_a_fault_is_rolled_back_whichever_process_is_hit(victim, number, output):
+    """The frozen server answers again, and the run does not pass."""
+    with api.start_environment("servers.yaml") as environment:
+        with subprocess.Popen([sys.executable, "-c", CALLER, environment.id], stdout=subprocess.PIPE, text=True) as caller:
+            wait_for(injected)
+            assert not answers(environment)
+            (worker,) = children(caller.pid)
+            os.kill({"caller": caller.pid, "worker": worker, "runner": children(worker)[0]}[victim], number)
+            assert caller.communicate()[0].strip() == output
+        wait_for(lambda: answers(environment))
+        assert not api.evaluate("out")
+
+
+def test_an_environment_is_torn_down_when_its_caller_is_killed():
+    """No process and no registration is left."""
+    program = "from meshkit_chaos import api\n"
+    program += "with api.start_environment('servers.yaml') as e: input(e.addresses['a']['http'] + '\\n')"
+    with subprocess.Popen([sys.executable, "-uc", program], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as caller:
+        environment = api.Environment(id="", members=(), addresses={"a": {"http": caller.stdout.readline().strip()}})
+        assert answers(environment)
+        caller.kill()
+    wait_for(lambda: not registered())
+    assert not answers(environment)

@@ -1,0 +1,137 @@
+"""Moving a file, renaming a label or using an incomplete clone does not take a requirement away."""
+
+from __future__ import annotations
+
+import shlex
+from pathlib import Path
+
+import pytest
+from gate_repository import git
+from life_model import FAST, LAX, MESH, POLICY, SLOW
+from real_repository import blocking, decision, imported_run, pushed, start, write
+
+
+@pytest.mark.parametrize(
+    "moves",
+    [
+        {"chaos-scenarios.yaml": "basic.yaml"},
+        {"chaos-scenarios.yaml": "zz.yaml"},
+        {"more.yaml": "a.yaml"},
+        {"chaos-scenarios.yaml": "b.yaml", "more.yaml": "a.yaml"},
+    ],
+    ids=str,
+)
+@pytest.mark.parametrize("both_ran", [False, True])
+def test_two_files_with_one_id_must_both_run_after_a_move(tmp_path, monkeypatch, moves, both_ran):
+    """The move neither drops the missing result nor loses one that exists."""
+    start(tmp_path, monkeypatch)
+    Path("more.yaml").write_text(Path("chaos-scenarios.yaml").read_text().replace("fault: kill", "fault: pause"))
+    build = pushed()
+    imported_run()
+    if both_ran:
+        imported_run("--file", "more.yaml")
+    for old, new in moves.items():
+        git("mv", old, new)
+    pushed()
+    assert blocking(build) == ({} if both_ran else {"a": "missing"})
+
+
+@pytest.mark.parametrize("both_ran", [False, True])
+def test_two_files_with_one_id_must_both_run_after_the_id_is_renamed(tmp_path, monkeypatch, both_ran):
+    """Both files rename the scenario with ``was``."""
+    start(tmp_path, monkeypatch)
+
+    def copy():
+        Path("more.yaml").write_text(Path("chaos-scenarios.yaml").read_text().replace("fault: kill", "fault: pause"))
+
+    copy()
+    build = pushed()
+    imported_run()
+    if both_ran:
+        imported_run("--file", "more.yaml")
+    write("b", more="    was: a\n")
+    copy()
+    pushed()
+    assert decision(build)["open"] == both_ran
+
+
+def select_by(key, label):
+    Path("chaos-gate.yaml").write_text(POLICY.replace('scenarios: ["*"]', f"{key}: [{label}]"))
+
+
+def write_labelled(key, *, good, bad):
+    """``good`` and ``bad`` are the labels of two scenarios; None deletes the one that fails."""
+    write("good", limit=LAX, more=f"    {key}: [{good}]\n")
+    kept = Path("chaos-scenarios.yaml").read_text()
+    if bad is not None:
+        write("bad", more=f"    {key}: [{bad}]\n")
+        kept += Path("chaos-scenarios.yaml").read_text().partition("scenarios:\n")[2]
+    Path("chaos-scenarios.yaml").write_text(kept)
+
+
+@pytest.mark.parametrize("key", ["tags", "modules"])
+@pytest.mark.parametrize(
+    ("first", "changes", "blocks"),
+    [
+        ("old", [("new", "new"), ("new", None)], True),
+        ("old", [("new", None)], True),
+        ("old", [("new", "new"), ("new", "other")], True),
+        ("old", [("mid", "mid"), ("new", None)], True),
+        ("other", [("new", "new"), ("new", None)], True),
+        ("other", [("new", "other"), ("new", None)], False),
+    ],
+)
+def test_a_failure_stays_required_after_its_label_is_renamed(tmp_path, monkeypatch, key, first, changes, blocks):
+    """Deleting the scenario or its label afterwards does not clear it. A failure that was never selected does not block."""
+    start(tmp_path, monkeypatch)
+    select_by(key, "old")
+    write_labelled(key, good="old", bad=first)
+    Path("mesh.yaml").write_text(MESH % SLOW)
+    build = pushed()
+    imported_run()
+    for good, bad in changes:
+        select_by(key, good)
+        write_labelled(key, good=good, bad=bad)
+        pushed()
+    assert blocking(build) == ({"bad": "failed"} if blocks else {})
+
+
+@pytest.mark.parametrize("options", [["--depth=1"], ["--single-branch"], ["--depth=1", "--no-single-branch"], []], ids=str)
+def test_a_clone_that_lacks_the_commit_stays_closed_until_it_is_fetched(tmp_path, monkeypatch, options):
+    """The hotfix added a scenario that never ran, and no result names its branch."""
+    start(tmp_path, monkeypatch)
+    imported_run()
+    monkeypatch.setenv("MESHKIT_CHAOS_HISTORY", str(Path("chaos-history").resolve()))
+    git("clone", "-q", *options, Path.cwd().as_uri(), "results/clone")
+    git("checkout", "-qb", "release/1.0")
+    write("a", "own")
+    build = pushed()
+    imported_run("a", branch="refs/tags/v1")
+    monkeypatch.chdir("results/clone")
+    (item,) = [item for item in decision(build)["items"] if item["code"] == "too-few-scenarios"]
+    for line in item["commands"][0].split(" && "):
+        git(*shlex.split(line)[1:])
+    assert blocking(build) == {"own": "missing"}
+
+
+def test_commits_of_another_repository_stay_opaque_ids(tmp_path, monkeypatch):
+    """A complete clone that has none of the tested commits decides by its own scenario files."""
+    start(tmp_path, monkeypatch)
+    imported_run(commit="ab" * 20)
+    monkeypatch.setenv("MESHKIT_CHAOS_HISTORY", str(Path("chaos-history").resolve()))
+    git("clone", "-q", Path.cwd().as_uri(), "results/clone")
+    monkeypatch.chdir("results/clone")
+    assert decision("ab" * 20)["open"]
+
+
+@pytest.mark.parametrize(("election", "retest"), [(SLOW, False), (FAST, True)])
+def test_a_retest_is_suggested_only_if_it_can_open_the_gate(tmp_path, monkeypatch, election, retest):
+    """A run that needed the raised limit stays on record."""
+    start(tmp_path, monkeypatch)
+    git("checkout", "-qb", "feature")
+    write("a", limit=LAX)
+    Path("mesh.yaml").write_text(MESH % election)
+    pushed()
+    imported_run(branch="feature")
+    (item,) = decision()["items"]
+    assert any("meshkit-chaos run" in command for command in item["commands"]) == retest

@@ -1,0 +1,69 @@
+"""Adding an objective type or a CI platform cannot skip a step without failing one of these tests, or mypy."""
+
+import json
+import re
+from graphlib import TopologicalSorter
+from pathlib import Path
+from typing import get_args
+
+import grimp
+import pytest
+import yaml
+from project_sources import shipped
+
+from meshkit_chaos.cli.app import run
+from meshkit_chaos.pipelines.parsing import read_definition
+from meshkit_chaos.pipelines.platforms.table import PLATFORMS
+from meshkit_chaos.scenario.load import load_scenarios
+from meshkit_chaos.scenario.to_yaml import written_scenario
+from meshkit_chaos.slo import Form
+from meshkit_chaos.slo.objective import OBJECTIVE_TYPES
+
+ROOT = Path(__file__).parents[2]
+
+
+@pytest.mark.parametrize("form", get_args(Form))
+def test_every_objective_type_is_registered_parsed_evaluated_and_written_back(form, tmp_path, monkeypatch):
+    """Its example gets a pass or a fail in the simulator, and the manual has its key."""
+    monkeypatch.chdir(tmp_path)
+    assert run(["init", "--simulated"]) == 0
+    file = yaml.safe_load(Path("chaos-scenarios.yaml").read_text())
+    file["scenarios"][0]["objectives"] = [yaml.safe_load(OBJECTIVE_TYPES[form].example) | {"id": "it"}]
+    Path("chaos-scenarios.yaml").write_text(yaml.safe_dump(file, sort_keys=False))
+    assert run(["plan"]) == 0
+    assert run(["run", "--out", "out"]) in {0, 1}
+    (scenario,) = load_scenarios(Path("chaos-scenarios.yaml").read_bytes(), path="a").value.scenarios
+    assert scenario.objectives[0].form == form
+    assert json.loads(Path("out/verdict.json").read_text())["scenarios"][0]["objectives"]["it"] in {"pass", "fail"}
+    rewritten = load_scenarios(written_scenario(scenario, environment=None).encode(), path="b").value
+    assert rewritten.scenarios[0].objectives == scenario.objectives
+    assert f"`{form}`" in (ROOT / "docs/glossary.md").read_text()
+
+
+@pytest.mark.parametrize("name", PLATFORMS)
+def test_every_platform_recognises_and_accepts_its_own_pipelines(name, tmp_path, monkeypatch):
+    """Every template is used, every generated file belongs to the platform, and the manual names the platform."""
+    monkeypatch.chdir(tmp_path)
+    platform = PLATFORMS[name]
+    templates = {**platform.templates, **platform.notification_templates, **platform.comparison_templates}
+    folder = ROOT / "src/meshkit_chaos/pipelines/templates" / name
+    assert {file.name for file in folder.glob("[!_]*.j2")} == set(templates)
+    assert run(["init", "--simulated"]) == run(["pipelines", "init", name, "--env", "simulated-mesh.yaml"]) == 0
+    files = list(platform.templates.values())
+    assert {read_definition(Path(file).read_bytes(), path=file).platform for file in files} == {name}
+    assert run(["pipelines", "check", *files]) == 0
+    assert f"pipelines init {name}" in (ROOT / "docs/ci.md").read_text()
+
+
+def test_no_code_compares_an_objective_type_or_a_platform_with_a_name():
+    """A new one would silently take the other branch. Ask the registered object, or use ``match`` with ``assert_never``."""
+    forms, platforms = "|".join(get_args(Form)), "|".join(PLATFORMS)
+    comparison = re.compile(rf'form (==|!=|in|not in) [({{]?"({forms})"|(platform|to) (==|!=|in|not in) [({{]?"({platforms})"')
+    assert not [source.name for source in shipped() if comparison.search(source.text)]
+
+
+def test_there_is_no_import_cycle():
+    """Imports inside functions and for type checking count too."""
+    graph = grimp.build_graph("meshkit_chaos", cache_dir=None)
+    imports = {module: graph.find_modules_directly_imported_by(module) for module in graph.modules}
+    TopologicalSorter(imports).prepare()

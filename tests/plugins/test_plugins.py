@@ -1,0 +1,143 @@
+"""Plug-ins: the example package, installed from its own wheel, and packages that are broken."""
+
+import json
+import os
+import shutil
+import signal
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+import pytest
+
+EXAMPLE = Path(__file__).parents[2] / "examples" / "plugin"
+GROUPS = {"faults": "hung-restart", "environments": "web-servers", "channels": "logfile"}
+
+
+@pytest.fixture(scope="module")
+def installed(tmp_path_factory):
+    """A directory into which the example's wheel was installed."""
+    folder = tmp_path_factory.mktemp("plugin")
+    subprocess.run([sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", folder], cwd=EXAMPLE, check=True)
+    (wheel,) = folder.glob("*.whl")
+    subprocess.run(
+        [sys.executable, "-m", "pip", "install", "-q", "--no-deps", "--no-index", "-t", folder / "site", wheel], check=True
+    )
+    return folder / "site"
+
+
+@pytest.fixture(autouse=True)
+def project(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("MESHKIT_CHAOS_STATE", str(tmp_path / "state"))
+    shutil.copytree(EXAMPLE / "demo", tmp_path, dirs_exist_ok=True)
+
+
+def start(*words, site=(), module="meshkit_chaos"):
+    environment = os.environ | {"PYTHONPATH": os.pathsep.join(map(str, site))}
+    return subprocess.Popen(
+        [sys.executable, "-m", module, *words], env=environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
+    )
+
+
+def chaos(*words, **options):
+    with start(*words, **options) as process:
+        output = process.communicate()[0]
+    return process.returncode, output
+
+
+def package(source, name="broken", **entries):
+    """Install a package whose module is ``source``, with one entry point for each group in ``entries``."""
+    info = Path(name, f"{name}-1.0.dist-info").absolute()
+    info.mkdir(parents=True)
+    (info / "METADATA").write_text(f"Metadata-Version: 2.1\nName: {name}\nVersion: 1.0\n")
+    (info / "entry_points.txt").write_text(
+        "".join(f"[meshkit_chaos.{group}]\n{key} = {name}:IT\n" for group, key in entries.items())
+    )
+    (info.parent / f"{name}.py").write_text(source)
+    return info.parent
+
+
+def servers():
+    return subprocess.run(["pgrep", "-f", f"server.py .*{Path.cwd()}"], capture_output=True, check=False).stdout.split()
+
+
+def test_the_example_is_linted_planned_and_listed(installed):
+    """Its keys are checked like built-in ones. Without the package, its names are unknown."""
+    files = ("chaos-scenarios.yaml", "chaos-notify.yaml")
+    assert [chaos(*words, site=[installed])[0] for words in (("lint", *files), ("plan",))] == [0, 0]
+    faults = json.loads(chaos("list", "faults", "--format=json", site=[installed])[1])
+    assert [(fault["kind"], fault["plugin"]) for fault in faults if fault["plugin"]] == [
+        ("hung-restart", "chaos-example-plugin 1.0.0")
+    ]
+    assert chaos("lint", *files)[0] == 4
+    Path("chaos-notify.yaml").write_text(Path("chaos-notify.yaml").read_text().replace("path:", "pth:"))
+    code, output = chaos("lint", "chaos-notify.yaml", site=[installed])
+    assert code == 4
+    assert "chaos-notify.yaml:5:15" in output
+
+
+@pytest.mark.slow
+@pytest.mark.lab
+def test_the_example_runs_notifies_and_passes_the_conformance_kit(installed):
+    """Its records name no module, and are not a pass on a machine that lacks the package."""
+    for words in (("run", "--out", "out"), ("notify", "send", "out")):
+        code, output = chaos(*words, site=[installed])
+        assert code == 0, output
+    assert json.loads(Path("messages.jsonl").read_text().splitlines()[0])["title"]
+    assert not any("chaos_example" in journal.read_text() for journal in Path("out").rglob("*.jsonl"))
+    assert chaos("report", "out")[0] == 2
+    code, output = chaos("test_conformance.py", site=[installed], module="pytest")
+    assert code == 0, output
+    assert not servers()
+
+
+@pytest.mark.slow
+@pytest.mark.lab
+def test_the_watchdog_rolls_back_a_plugin_fault(installed):
+    """The command is killed while the fault is active on an environment that stays up."""
+    assert chaos("env", "up", "web.yaml", site=[installed])[0] == 0
+    try:
+        Path("chaos-scenarios.yaml").write_text(Path("chaos-scenarios.yaml").read_text().replace("hold: 3s", "hold: 3m"))
+        with start("run", "--env", "web", "--out", "out", site=[installed]) as process:
+            for event in ("fault.injected", "environment.verified"):
+                while not any(event in journal.read_text() for journal in Path("out").rglob("journal.jsonl")):
+                    time.sleep(0.05)
+                process.send_signal(signal.SIGKILL)
+        states = [Path(f"/proc/{int(pid)}/stat").read_text().split()[2] for pid in servers()]
+        assert len(states) == 3
+        assert "T" not in states
+        assert chaos("recover", "--wait", "1m", site=[installed])[0] == 0
+    finally:
+        assert chaos("env", "down", "web", site=[installed])[0] == 0
+    assert not servers()
+
+
+@pytest.mark.parametrize("source", ["raise ImportError('no module named x')", "IT = 3", "import sys; sys.exit(0)", "def ("])
+def test_a_broken_plugin_is_an_error_only_in_a_file_that_names_it(source):
+    """Each error names the package and has a position."""
+    site = [package(source, **GROUPS)]
+    Path("chaos-scenarios.yaml").write_text(Path("chaos-scenarios.yaml").read_text().replace("environment: web.yaml", ""))
+    code, output = chaos("lint", "--format=json", "-q", "web.yaml", "chaos-scenarios.yaml", "chaos-notify.yaml", site=site)
+    problems = [problem for problem in json.loads(output) if problem["severity"] == "error"]
+    assert (code, [problem["rule"] for problem in problems]) == (4, ["MC143"] * 3)
+    assert all("broken 1.0" in problem["message"] and problem["line"] for problem in problems)
+
+
+def test_a_plugin_is_not_imported_unless_named_and_cannot_replace_a_built_in():
+    """Importing either package would leave a file behind."""
+    source = "open('imported', 'w').close()"
+    site = [package(source, **GROUPS), package(source, "usurper", faults="kill", environments="simulated", channels="webhook")]
+    for file in Path().glob("*.yaml"):
+        file.unlink()
+    for words in (("init", "--simulated"), ("run",), ("list", "faults"), ("notify", "init"), ("notify", "lint")):
+        assert chaos(*words, site=site)[0] == 0
+    assert not Path("imported").exists()
+
+
+def test_two_packages_cannot_provide_one_name(installed):
+    """Which of them would win depends on the order of installation."""
+    code, output = chaos("lint", "web.yaml", site=[installed, package("", environments="web-servers")])
+    assert code == 4
+    assert "chaos-example-plugin 1.0.0 and broken 1.0" in output
