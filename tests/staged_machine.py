@@ -1,7 +1,7 @@
-"""A machine of two cores whose load is staged, second by second, in virtual time.
+"""A fake two-core machine whose load is scripted in virtual time, for tests.
 
-Takes, for every second of the clock, the share of its processor time that others and the members use and that the host takes
-away; tells of itself what the kernel of such a machine would.
+The script gives the shares of CPU time that the members and other processes use, and that the hypervisor steals. The fake
+reports the metrics that the kernel of such a machine would.
 """
 
 from __future__ import annotations
@@ -20,10 +20,11 @@ GIB = 2**30
 
 @dataclass(frozen=True, kw_only=True)
 class Load:
-    """Shares of the processor time of all cores; ``swapping``: the share of the time in which somebody waits for memory.
+    """The scripted load of a fake machine at one time.
 
-    ``free``: GiB of memory that nobody uses, beside 4 that are in use. ``held_up``: for how much of the time a member waits
-    where no processor is idle.
+    ``others``, ``members`` and ``stolen`` are shares of the total CPU time. ``swapping`` is the share of time in which a task
+    waits for memory. ``free`` is the unused memory in GiB, in addition to 4 GiB in use. ``held_up`` is the share of time in
+    which a member waits for a CPU when none is idle.
     """
 
     others: float = 0.02
@@ -39,7 +40,7 @@ IDLE = Load()
 
 @dataclass
 class StagedMachine:
-    """``tells_pressure``: whether its kernel has ``/proc/pressure``."""
+    """A ``MachineSource`` that reports a scripted load. ``has_pressure`` is whether it has ``/proc/pressure``."""
 
     clock: Clock
     load: Callable[[float], Load]
@@ -49,6 +50,7 @@ class StagedMachine:
     _sums: dict[tuple[str, str, str], float] = field(default_factory=dict)
 
     def look(self) -> tuple[list[Sample], dict[str, str]]:
+        """Advance the counters by the scripted load, and return the samples and the metrics that are unavailable."""
         now = self.clock.monotonic_ns() / 10**9
         passed = 0.0 if self._at < 0 else now - self._at
         load = self.load((now + self._at) / 2 if passed else now)
@@ -74,6 +76,7 @@ class StagedMachine:
         self._sums[key] = self._sums.get(key, 0.0) + more
 
     def _tells(self, key: tuple[str, str, str]) -> bool:
+        """Return whether the fake machine reports the series with this metric name, label and label value."""
         if key[0] == HELD_UP:
             return self.tells_pressure and self.knows_members
         return (self.tells_pressure or key[0] != WAITED) and (self.knows_members or key[2] != "members")

@@ -43,19 +43,19 @@ def call_git(
 
 
 def what_to_do(said: str) -> str:
-    """What helps where git refuses a repository because of its owner, as in a job's container; empty where it is not that."""
+    """Return the fix if git rejected a repository because of its owner, as in a CI container. Otherwise empty."""
     found = re.search(r"git config --global --add safe\.directory (?:'[^']*'|[^\s;]+)", said)
     return f"the checkout belongs to another user: trust it with `{found[0]}`" if found else ""
 
 
 def without_password(text: str) -> str:
-    """Also where the password has a slash or an @ that nobody escaped, or is a parameter of the URL."""
+    """Mask the credentials of URLs in a text, even if they contain an unescaped slash or @, or are a URL parameter."""
     text = re.sub(r"://(?:[^/:\s]*:\S*|[^/@\s]+)@", "://***@", text)
     return re.sub(r"(?<=password=)[^&\s]+", "***", text)
 
 
 def git_text(folder: Path, *arguments: str) -> str:
-    """What git prints, or an empty string if it fails or is not installed."""
+    """Run git and return its output, or an empty string if it fails or is not installed."""
     try:
         done = run_git(folder, *arguments)
     except UsageError:
@@ -64,7 +64,7 @@ def git_text(folder: Path, *arguments: str) -> str:
 
 
 def run_git(folder: Path, *arguments: str) -> subprocess.CompletedProcess[bytes]:
-    """Ask git about a folder. Raises UsageError where there is no git."""
+    """Run a git command in a directory. Raises UsageError if git cannot be started or times out."""
     try:
         return call_git(arguments, directory=folder)
     except GitUnavailable as error:

@@ -1,9 +1,10 @@
-"""A public fake of Grafana's HTTP API, as far as metrics and annotations need it, before a Prometheus that is real or fake.
+"""A fake of Grafana's HTTP API for metrics and annotations, in front of a real or fake Prometheus.
 
-Takes a handler of Prometheus requests (``forward_to`` makes one of an address); serves data sources by uid and name, the data
-source proxy, ``/api/ds/query`` and annotations. Each request is checked against the documented API; what is wrong is answered
-as Grafana does and remembered in ``wrong``. It can put samples on a grid of steps, as Grafana does where ``maxDataPoints`` or
-the data source's minimal step make it. It was written from the documentation, never compared with a live Grafana.
+It serves data sources by uid and name, the data source proxy, ``/api/ds/query`` and annotations. ``forward_to`` creates the
+upstream handler for a real Prometheus. Each request is checked against the documented API. An invalid one gets Grafana's error
+response and is listed in ``invalid_requests``. The fake can align samples to steps, as Grafana does because of
+``maxDataPoints`` or the data source's minimum step. It follows the documentation, and has not been compared with a live
+Grafana.
 """
 
 from __future__ import annotations
@@ -23,12 +24,14 @@ from meshkit_chaos.clock import Clock
 from meshkit_chaos.measure.loopback import Answer, Handler, Request
 
 _POSTS: Final = frozenset({"api/v1/query", "api/v1/query_range", "api/v1/series", "api/v1/labels", "api/v1/query_exemplars"})
-"""What the proxy lets be posted to a Prometheus."""
+"""The Prometheus paths for which Grafana's proxy allows POST requests."""
 _PASSED_ON: Final = ("content-type", "accept")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Datasource:
+    """A data source that is configured in the fake Grafana."""
+
     uid: str
     name: str
     type: str = "prometheus"
@@ -37,7 +40,7 @@ class Datasource:
 
 @dataclass(slots=True, kw_only=True)
 class Annotation:
-    """``end`` is None for one that was never closed."""
+    """An annotation stored in the fake Grafana. ``end`` is None if it was never closed."""
 
     id: int
     time: int
@@ -47,9 +50,10 @@ class Annotation:
 
 
 def forward_to(url: str, client: httpx2.AsyncClient) -> Handler:
-    """Hand requests to a real server."""
+    """Return a handler that forwards requests to the real server at ``url``."""
 
     async def handle(request: Request) -> Answer:
+        """Forward one request to the real server, and return its response."""
         headers = {name: request.headers[name] for name in _PASSED_ON if name in request.headers}
         target = f"{url}{request.path}" + (f"?{urlencode(request.query)}" if request.query else "")
         found = await client.request(request.method, target, content=request.body, headers=headers)
@@ -60,7 +64,11 @@ def forward_to(url: str, client: httpx2.AsyncClient) -> Handler:
 
 @dataclass(slots=True, kw_only=True)
 class FakeGrafana:
-    """``restep_ms``: answer queries on a grid of so many ms. ``notices``: put into every frame. ``refuse``: given out first."""
+    """An in-memory fake of Grafana's HTTP API for tests.
+
+    A non-zero ``align_step_ms`` aligns query results to steps of that length. ``notices`` are added to every frame.
+    ``queued_responses`` are returned first, one per request, instead of the real response.
+    """
 
     upstream: Handler
     clock: Clock
@@ -73,14 +81,15 @@ class FakeGrafana:
     wrong: list[str] = field(default_factory=list)
 
     async def handle(self, request: Request) -> Answer:
-        """Answer one request."""
+        """Respond to one HTTP request, and remember it if it is invalid."""
         answer = await self._answer(request)
         if answer.status in {400, 405}:
             self.wrong.append(f"{request.method} {request.path}: {answer.body.decode()}")
-        date = formatdate(self.clock.wall_ns() / 10**9 - 0.5, usegmt=True)  # a date is cut off, and formatdate rounds
+        date = formatdate(self.clock.wall_ns() / 10**9 - 0.5, usegmt=True)  # servers truncate, but formatdate rounds
         return Answer(status=answer.status, body=answer.body, headers={**answer.headers, "Date": date}, cut=answer.cut)
 
     async def _answer(self, request: Request) -> Answer:
+        """Authenticate a request, and dispatch it to the handler for its path."""
         if request.path == "/api/health":
             return Answer.of({"database": "ok", "version": "11.4.0"})
         if request.headers.get("authorization") != f"Bearer {self.token}":
@@ -98,6 +107,7 @@ class FakeGrafana:
                 return Answer.of({"message": "Not found"}, status=404)
 
     async def _datasource(self, request: Request, rest: str) -> Answer:
+        """Handle a request under ``/api/datasources/``: a lookup, a resource call or a proxy call."""
         kind, _, below = rest.partition("/")
         if kind == "proxy":
             return await self._proxy(request, below.removeprefix("uid/"))
@@ -113,6 +123,7 @@ class FakeGrafana:
         return Answer.of({**told, "jsonData": {"httpMethod": "POST", "prometheusVersion": found.version}})
 
     async def _proxy(self, request: Request, rest: str) -> Answer:
+        """Forward a data source proxy request to Prometheus, if Grafana would allow it."""
         uid, _, path = rest.partition("/")
         if unquote(uid) not in {one.uid for one in self.datasources}:
             return Answer.of({"message": "Unable to find datasource"}, status=404)
@@ -127,6 +138,7 @@ class FakeGrafana:
         )
 
     async def _query(self, request: Request) -> Answer:
+        """Handle ``POST /api/ds/query``."""
         try:
             asked = json.loads(request.body)
             problem = self._problem(asked)
@@ -140,7 +152,7 @@ class FakeGrafana:
         return Answer.of({"results": results})
 
     def _problem(self, asked: Any) -> str:
-        """What is wrong with the body of a query."""
+        """Return why the body of a query request is invalid, or an empty string."""
         if not isinstance(asked, dict) or not isinstance(queries := asked.get("queries"), list) or not queries:
             return "no queries found"
         if not all(isinstance(asked.get(name), str) and asked[name].isdecimal() for name in ("from", "to")):
@@ -158,6 +170,7 @@ class FakeGrafana:
         return ""
 
     async def _result(self, query: dict[str, Any], start: int, end: int) -> dict[str, Any]:
+        """Run one query against the upstream Prometheus, and return the result as Grafana data frames."""
         form = urlencode({"query": query["expr"], "time": f"{end // 1000}.{end % 1000:03d}"}).encode()
         asked = Request(
             method="POST",
@@ -182,6 +195,7 @@ class FakeGrafana:
         return {"status": 200, "frames": frames}
 
     def _frame(self, series: dict[str, Any], meta: dict[str, Any], start: int, end: int) -> dict[str, Any]:
+        """Convert one Prometheus series to a Grafana data frame."""
         samples = [(round(float(time) * 1000), float(value)) for time, value in series["values"]]
         if self.restep_ms:
             samples = _restepped(samples, start, end, self.restep_ms)
@@ -202,6 +216,7 @@ class FakeGrafana:
         return {"schema": {"refId": "A", "meta": meta, "fields": fields}, "data": data}
 
     def _annotation(self, request: Request, rest: str) -> Answer:
+        """Handle a request that lists, creates or updates annotations."""
         if request.method == "GET" and not rest:
             return Answer.of([_told(one) for one in self.annotations.values()])
         try:
@@ -251,7 +266,7 @@ def _go_duration(ms: int) -> str:
 
 
 def _restepped(samples: list[tuple[int, float]], start: int, end: int, step: int) -> list[tuple[int, float]]:
-    """The newest sample at each step, as a range query gives it."""
+    """Return the newest sample at each step, as a range query does."""
     grid = range(-(-start // step) * step, end + 1, step)
     found = []
     for at in grid:

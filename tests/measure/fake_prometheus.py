@@ -1,8 +1,8 @@
-"""A public fake of the Prometheus HTTP API, as far as raw samples need it: for tests and for authors of sources.
+"""A fake of the Prometheus HTTP API for raw samples, for tests and for authors of metric sources.
 
-It holds series in memory and answers instant queries with a range selector, ``time()``, build information and metric names.
-What servers do wrong (warnings, partial answers, truncation, rate limits, cut bodies) is set from outside. It checks each
-request against the documented API and remembers what was wrong with it. Not a PromQL engine: a selector is all it reads.
+It holds series in memory, and serves instant queries with a range selector, ``time()``, build information and metric names.
+Tests can configure misbehaviour: warnings, partial results, truncation, rate limits and cut-off bodies. Each request is checked
+against the documented API, and violations are remembered. It is not a PromQL engine, and evaluates only selectors.
 """
 
 from __future__ import annotations
@@ -24,6 +24,8 @@ _RAW: Final = re.compile(r"(?P<selector>.+)\[(?P<ms>\d+)ms\]", re.DOTALL)
 
 @dataclass(slots=True)
 class _Store:
+    """The in-memory series of the fake Prometheus."""
+
     series: dict[Labels, list[tuple[int, float]]] = field(default_factory=dict)
 
     def named(self, name: str) -> Sequence[Series]:
@@ -35,10 +37,12 @@ class _Store:
 
 
 class FakePrometheus:
-    """``ahead``: by how many ns its clock is ahead of the given one's wall time. ``closed``: ranges hold their first instant.
+    """An in-memory fake of the Prometheus HTTP API for tests.
 
-    ``say``: what is put into every answer to a query beside its data (``warnings``, ``isPartial``). ``refuse``: answers that
-    are given first, one a query, instead of data. ``asked``: every query; ``wrong``: what was not as the API has it.
+    ``ahead`` is how many ns its clock is ahead of the wall time of ``clock``. With ``closed``, a range includes its start.
+
+    ``say`` holds extra fields for every query response (``warnings``, ``isPartial``). ``refuse`` holds responses that are
+    returned first, one per query, instead of data. ``asked`` lists every query, and ``wrong`` lists the violations of the API.
     """
 
     def __init__(
@@ -61,15 +65,15 @@ class FakePrometheus:
         self.cut: int | None = None
 
     def now(self) -> int:
-        """Its clock, in ns."""
+        """Return the fake server's Unix time in ns."""
         return self._clock.wall_ns() + self._ahead
 
     def add(self, labels: Labels, at: int, value: float) -> None:
-        """Put a sample in; ``at`` is by its clock."""
+        """Store a sample. ``at`` is in ns on the fake server's clock."""
         self._store.series.setdefault(labels, []).append((at // _MS * _MS, value))
 
     async def handle(self, request: Request) -> Answer:
-        """Answer one request."""
+        """Respond to one HTTP request."""
         self.headers.append(request.headers)
         path = request.path.removeprefix(self._prefix)
         if request.path == path:
@@ -87,6 +91,7 @@ class FakePrometheus:
                 return Answer.of({"status": "error", "errorType": "bad_data", "error": "no such call"}, status=405)
 
     def _query(self, request: Request) -> Answer:
+        """Respond to an instant query, which must be ``time()`` or a range selector."""
         if request.headers.get("content-type") != "application/x-www-form-urlencoded":
             self.wrong.append(f"content-type {request.headers.get('content-type')!r}")
         form = request.form
@@ -106,6 +111,7 @@ class FakePrometheus:
         return self._said({"resultType": "matrix", "result": self._raw(raw["selector"], end - int(raw["ms"]) * _MS, end)})
 
     def _raw(self, text: str, start: int, end: int) -> list[dict[str, object]]:
+        """Return the samples of a selector between two times in ns, as a Prometheus matrix result."""
         found: list[dict[str, object]] = []
         for labels, series in Selection(selector_of(text)).of(self._store):
             pairs = zip(series.times, series.values, strict=True)
@@ -119,16 +125,17 @@ class FakePrometheus:
         return found
 
     def _said(self, data: object) -> Answer:
+        """Wrap data in a Prometheus success response, with the configured extra fields and truncation."""
         return replace(Answer.of({"status": "success", "data": data, **self.say}), cut=self.cut)
 
 
 def selector_of(text: str) -> Selector:
-    """A selector as the project's own parser reads it."""
+    """Parse PromQL that contains exactly one selector, and return that selector."""
     (selector,) = parse(text).selectors
     return selector
 
 
 def _written(value: float) -> str:
-    """As Prometheus writes values."""
+    """Format a sample value as Prometheus does."""
     special = {"nan": "NaN", "inf": "+Inf", "-inf": "-Inf"}
     return special.get(str(value), str(value))

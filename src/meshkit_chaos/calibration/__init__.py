@@ -1,1 +1,1 @@
-"""Find blind indicators: take every member down, and check that each indicator notices."""
+"""Calibration of indicators: take every member down, and check that each indicator detects the outage."""

@@ -1,4 +1,4 @@
-"""Build the scenarios that a calibration runs: one outage of all members each, observed by all indicators of a file. Pure."""
+"""The scenarios of a calibration. Each takes all members down once, observed by all indicators of a file."""
 
 from __future__ import annotations
 
@@ -35,12 +35,12 @@ _ALL: Final = Ratio.parse("100%")
 _NO_TIME: Final = Duration(0)
 _SHORTEST_HOLD: Final = Duration.parse("5s")
 _LONGEST_WINDOW: Final = Duration.parse("1m")
-"""An outage is not extended further for a range window unless the user asks for it."""
+"""The longest time by which the default outage is extended for a range window."""
 _ROUNDS: Final = 4
 
 
 def outage_scenario(outage: Outage, file: ScenarioFile, environment: EnvironmentDescription, *, hold: Duration) -> Scenario:
-    """Wait for the indicators to be good, sample a baseline, then take all members down for ``hold``.
+    """Build a scenario that waits for good indicators, samples a baseline, then takes all members down for ``hold``.
 
     The scenario has no steady state and no guard rails: an indicator that is never good must not prevent the outage, because
     the other indicators are calibrated in the same run.
@@ -69,19 +69,19 @@ def outage_scenario(outage: Outage, file: ScenarioFile, environment: Environment
 
 
 def default_hold(file: ScenarioFile, environment: EnvironmentDescription) -> Duration:
-    """Long enough for the slowest indicator to notice, including the time until its range window is empty."""
+    """Return an outage length that lets the slowest indicator react, including the time for its range to empty."""
     windows = [longest_window(one) for one in file.indicators if one.name not in file.good_when_down]
     window = min(max(windows, default=_NO_TIME), _LONGEST_WINDOW)
     return max(_SHORTEST_HOLD, _sampling_time(file, environment) + window)
 
 
 def longest_window(indicator: Indicator) -> Duration:
-    """The longest range window in the indicator's query; zero if it has none."""
+    """Return the longest range window in the indicator's query; zero if it has none."""
     return Duration(max(range_windows(parse(indicator.query)), default=0))
 
 
 def _sampling_time(file: ScenarioFile, environment: EnvironmentDescription) -> Duration:
-    """The time that the slowest source needs to complete several samples, even if every request times out."""
+    """Return the time that the slowest source needs to complete several samples, even if every request times out."""
     probes, metrics = probes_of(file.indicators), environment.metrics
     sources = {source for indicator in file.indicators for source in Follower(indicator, probes).sources}
     times = [probe.every * _ROUNDS + probe.timeout for probe in probes.values()]
@@ -91,7 +91,7 @@ def _sampling_time(file: ScenarioFile, environment: EnvironmentDescription) -> D
 
 
 def _warm_up(indicator: Indicator, file: ScenarioFile) -> Duration:
-    """The longest that any scenario of the file waits for the indicator to become good."""
+    """Return how long to wait for an indicator to become good: a default plus the longest wait in any scenario."""
     waits = [one.steady_state.within for one in file.scenarios if indicator.name in one.steady_state.indicators]
     waits += [
         need.within
@@ -103,7 +103,7 @@ def _warm_up(indicator: Indicator, file: ScenarioFile) -> Duration:
 
 
 def _setup_checks(file: ScenarioFile) -> Iterator[CheckPrerequisite]:
-    """The scenarios' ``check`` prerequisites, each once: they often create what a probe reads, such as a queue or a key."""
+    """Yield the scenarios' distinct ``check`` prerequisites, which often create what a probe reads, such as a key."""
     seen = []
     for scenario in file.scenarios:
         earlier = _NO_TIME  # in its scenario, a check starts only after the indicators before it are good

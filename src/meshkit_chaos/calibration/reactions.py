@@ -1,8 +1,8 @@
-"""Determine from a run's record how each indicator reacted while all members were down. Pure.
+"""Analysis of a run's record for how each indicator reacted while all members were down.
 
-An indicator notices an outage if it stops being good and does not become good again while the members are down. Unknown counts,
+An indicator detects an outage if it stops being good and does not become good again while the members are down. Unknown counts,
 because a frozen member's series simply disappears. It counts only if the indicator's own query has no value: a sample that is
-unknown because of the runner or the metrics server says nothing about the indicator and is left out.
+unknown because of the runner or the metrics server is no evidence about the indicator, and is left out.
 """
 
 from __future__ import annotations
@@ -38,7 +38,10 @@ _Points = Sequence[IndicatorPoint]
 
 
 def reaction_of(record: Record, indicator: Indicator, window: FaultWindow, *, good_when_down: bool) -> Reaction:
-    """``window`` is the outage, which must have been injected and held to its end."""
+    """Determine whether and how quickly an indicator detected an outage of all members.
+
+    ``window`` is the outage, which must have been injected and held to its end.
+    """
     assert window.injected is not None
     assert window.revert_intended is not None
     points, trouble = _usable_points(record, indicator, outage_start=window.intended)
@@ -69,7 +72,7 @@ def reaction_of(record: Record, indicator: Indicator, window: FaultWindow, *, go
 
 
 def _usable_points(record: Record, indicator: Indicator, *, outage_start: int) -> tuple[list[IndicatorPoint], str]:
-    """The indicator in every round that the instrument completed, and the last reason for leaving a round out."""
+    """Return the indicator's state in every reliable round, and the last reason for leaving a round out."""
     assert record.started is not None
     follower = Follower(indicator, probes_of(record.started.plan.scenario.indicators))
     facts, points, trouble, lost = Facts(record.entries), [], "", ""
@@ -77,7 +80,7 @@ def _usable_points(record: Record, indicator: Indicator, *, outage_start: int) -
         broken_probe = next(iter(sampled.failed.values()), "") if sampled.source != SCRAPE else ""
         spans_lost_round = bool(lost) and indicator.kind == "event"
         lost = sampled.doubt or broken_probe
-        # In a scenario, one silent target makes every query unknown. During the outage that would hide a query that is good.
+        # Normally one failed target makes every query unknown. During the outage, that would hide a query that stays good.
         in_outage = not lost and sampled.end > outage_start
         point = follower.at(record.samples, replace(sampled, failed={}) if in_outage else sampled, facts)
         if lost:
@@ -88,17 +91,18 @@ def _usable_points(record: Record, indicator: Indicator, *, outage_start: int) -
 
 
 def _state_of(baseline: _Points) -> Goodness:
+    """Return good if any baseline point is good, else bad if any is bad, else unknown."""
     states = {point.state for point in baseline}
     return "good" if "good" in states else "bad" if "bad" in states else "unknown"
 
 
 def _longest_gap(record: Record, indicator: Indicator) -> int:
-    """How long before the end of the outage the last sample may be, for it to show the state at the end."""
+    """Return how many ns before the end of the outage the last sample may be, and still show the final state."""
     return _FRESH_ROUNDS * every_of(record, indicator)
 
 
 def _change(indicator: Indicator, baseline: Goodness, points: _Points) -> _Points:
-    """The samples that show a lasting change from the baseline; empty if there is none."""
+    """Return the points that show a lasting change from the baseline state; empty if there is none."""
     if indicator.kind == "event" and baseline == "good" and any(point.state == "bad" for point in points):
         return points  # a counter of errors need not rise between every two samples
     final = list(takewhile(lambda point: point.state != baseline, reversed(points)))
@@ -106,7 +110,10 @@ def _change(indicator: Indicator, baseline: Goodness, points: _Points) -> _Point
 
 
 def _noticed(reaction: Reaction, changed: _Points, *, since: int) -> Reaction:
+    """Return the reaction marked as noticed, with the time from ``since`` to the first point of each new state."""
+
     def first_ms(state: Goodness) -> int | None:
+        """Return the ms until the indicator first changed to ``state``, rounded up; None if it did not."""
         first = next((point for point in changed if point.state == state != reaction.baseline), None)
         return None if first is None else -((since - first.end) // 10**6)
 
@@ -120,11 +127,13 @@ def _noticed(reaction: Reaction, changed: _Points, *, since: int) -> Reaction:
 
 
 def _without_data(record: Record, indicator: Indicator, reaction: Reaction, last: IndicatorPoint) -> Reaction:
+    """Return the reaction marked as having no data before the outage, with the reason and a hint."""
     detail = f"unknown while every member was up: {last.reason}"
     return replace(reaction, result="no-data", detail=detail, hint=_unmatched(record, indicator))
 
 
 def _described(point: IndicatorPoint, indicator: Indicator) -> str:
+    """Describe whether an alert fired at a point, or else the indicator's value and threshold."""
     if indicator.alert:
         return "the alert fired" if point.state == "bad" else "the alert did not fire"
     return _with_cause(f"its value was {point.value:g}, and its threshold is {indicator.band}", point.reason)
@@ -148,6 +157,7 @@ def _unmatched(record: Record, indicator: Indicator) -> str:
 
 
 def _only_connects_to_frozen(record: Record, indicator: Indicator, window: FaultWindow) -> bool:
+    """Return whether the outage is a freeze, and the indicator reads only probes that just open a TCP connection."""
     assert record.started is not None
     indicators = record.started.plan.scenario.indicators
     sources = Follower(indicator, probes_of(indicators)).sources
@@ -155,6 +165,7 @@ def _only_connects_to_frozen(record: Record, indicator: Indicator, window: Fault
 
 
 def _why_blind(record: Record, indicator: Indicator, window: FaultWindow) -> str:
+    """Return a hint on why an indicator stayed good while all members were down."""
     assert window.injected is not None
     assert window.revert_intended is not None
     if _only_connects_to_frozen(record, indicator, window):

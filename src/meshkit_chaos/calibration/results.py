@@ -1,4 +1,4 @@
-"""The result of a calibration. ``calibrate --format json`` prints these values as they are. Pure."""
+"""The result types of a calibration, which ``calibrate --format json`` prints unchanged."""
 
 from __future__ import annotations
 
@@ -31,10 +31,10 @@ class Reaction(Struct, frozen=True, kw_only=True):
 
 
 class OutageResult(Struct, frozen=True, kw_only=True):
-    """One run. ``problem`` says why the outage did not happen as planned; there are no ``reactions`` then.
+    """The result of one outage run. If it did not go as planned, ``problem`` is the reason and ``reactions`` is empty.
 
-    ``record`` is the run's folder, if it started. ``rollback_problem`` says why the members were not restored. ``dirty``: they
-    still exist in that state, and need ``recover``.
+    ``record`` is the run's directory, if the run started. ``rollback_problem`` is why the members were not restored. ``dirty``
+    is true if they still exist in that state, and need ``recover``.
     """
 
     outage: Outage
@@ -58,6 +58,7 @@ class CalibrationResult(Struct, frozen=True, kw_only=True):
 
     @property
     def exit_code(self) -> int:
+        """The command's exit code. A dirty environment takes precedence over the verdict."""
         if any(outage.dirty for outage in self.outages):
             return DIRTY
         return {"pass": PASS, "fail": FAIL, "inconclusive": UNDECIDED}[self.verdict]

@@ -46,10 +46,12 @@ class Calibration:
 
     @property
     def outage_length(self) -> Duration:
+        """The length of each outage: ``hold``, or a default derived from the indicators."""
         return self.hold or default_hold(self.file, self.environment)
 
     @property
     def scenarios(self) -> dict[Outage, Scenario]:
+        """The scenario to run for each kind of outage."""
         return {one: outage_scenario(one, self.file, self.environment, hold=self.outage_length) for one in self.outages}
 
 
@@ -82,11 +84,13 @@ def calibrate(
 
 
 def _unsupported(calibration: Calibration, scenario: Scenario) -> str:
+    """Return why the environment cannot run an outage scenario; empty if it can."""
     reasons = refusals(scenario, calibration.environment, calibration.capabilities)
     return "; ".join(f"{one.reason} ({one.hint})" if one.hint else one.reason for one in reasons)
 
 
 def _evaluated(outage: Outage, record: Record, file: ScenarioFile) -> OutageResult:
+    """Build the result of one outage from its record: each indicator's reaction, and the state of the environment."""
     state, reason, _ = environment_of(record)
     restored = state in ("clean", "untouched")
     # Many clusters need an operator to start again after losing every member. That is harmless once they are torn down.
@@ -101,7 +105,7 @@ def _evaluated(outage: Outage, record: Record, file: ScenarioFile) -> OutageResu
 
 
 def _incomplete(record: Record) -> str:
-    """Why the record does not show every member down for the whole hold; empty if it does."""
+    """Return why the record does not show every member down for the whole hold; empty if it does."""
     if (never_started := not_run(record)) is not None:
         return never_started.sentence
     for finding in (record_whole(record), *faults_bit(record)):
@@ -115,6 +119,7 @@ def _incomplete(record: Record) -> str:
 
 
 def _combined(calibration: Calibration, results: Sequence[OutageResult]) -> CalibrationResult:
+    """Combine the outages' results into a verdict, which is a failure if any indicator missed an outage."""
     reactions = [reaction for result in results for reaction in result.reactions]
     blind = tuple(dict.fromkeys(one.indicator for one in reactions if one.result in BLIND))
     undecided = any(result.problem for result in results) or any(one.result == "inconclusive" for one in reactions)

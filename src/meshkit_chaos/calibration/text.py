@@ -1,4 +1,4 @@
-"""A calibration result as text: a table of indicators by outage, the details, and a summary line. Pure."""
+"""A calibration result as text: a table of indicators by outage, the details, and a summary line."""
 
 from __future__ import annotations
 
@@ -18,12 +18,13 @@ _LABELS: Final[dict[Result, str]] = {
 
 
 def calibration_text(result: CalibrationResult, *, recover: str) -> str:
-    """``recover`` is the command that restores a dirty environment."""
+    """Format a calibration result for the terminal. ``recover`` is the command that restores a dirty environment."""
     sections = (_table(result), _details(result), _problems(result, recover), [_summary(result)])
     return "\n\n".join(filter(None, ("\n".join(section) for section in sections))) + "\n"
 
 
 def _table(result: CalibrationResult) -> Iterator[str]:
+    """Yield the lines of a table with one row per indicator and one column per outage."""
     ran = [outage for outage in result.outages if outage.reactions]
     if not ran:
         return
@@ -35,6 +36,7 @@ def _table(result: CalibrationResult) -> Iterator[str]:
 
 
 def _cell(reaction: Reaction) -> str:
+    """Format an indicator's reaction to one outage as a table cell."""
     if reaction.result != "noticed":
         return _LABELS[reaction.result]
     times = {"bad": reaction.bad_after_ms, "unknown": reaction.unknown_after_ms, "good": reaction.good_after_ms}
@@ -44,7 +46,7 @@ def _cell(reaction: Reaction) -> str:
 
 
 def _details(result: CalibrationResult) -> Iterator[str]:
-    """A finding that is the same in both outages is printed once."""
+    """Yield the details and hints for each indicator. A finding that is the same in both outages appears once."""
     outages_by_finding: dict[tuple[str, str, str], list[str]] = {}
     for outage in result.outages:
         for one in outage.reactions:
@@ -58,6 +60,7 @@ def _details(result: CalibrationResult) -> Iterator[str]:
 
 
 def _problems(result: CalibrationResult, recover: str) -> Iterator[str]:
+    """Yield messages about outages that could not be run or rolled back."""
     for outage in result.outages:
         if outage.problem:
             yield f"could not {outage.outage} all members: {outage.problem}"
@@ -69,12 +72,14 @@ def _problems(result: CalibrationResult, recover: str) -> Iterator[str]:
 
 
 def _alternative(failed: OutageResult, result: CalibrationResult) -> Iterator[str]:
+    """Yield a hint to use ``--only`` with an outage that worked, if the ``failed`` one never started."""
     for outage in result.outages:
         if outage.reactions and not failed.record and not outage.dirty:
             yield f"  hint: use --only {outage.outage} to calibrate without it"
 
 
 def _summary(result: CalibrationResult) -> str:
+    """Return the final line, with the calibration's verdict."""
     total = counted(max(len(outage.reactions) for outage in result.outages), "indicator")
     if result.verdict == "fail":
         return f"✗ Fail: {len(result.blind)} of {total} did not detect the outage: {', '.join(result.blind)}"

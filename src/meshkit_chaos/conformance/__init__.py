@@ -1,4 +1,4 @@
-"""Checks that any environment and any fault kind must pass, ours or anybody's: run them in your own tests.
+"""Conformance checks that every environment and every fault kind must pass. Run them in your own tests.
 
     from meshkit_chaos import conformance as kit
 
@@ -6,7 +6,7 @@
     def test_it_keeps_the_rules(check: kit.Check) -> None:
         kit.hold(check, CASE)
 
-A ``Case`` says how to come by the environment, and which fault is tried on it. A rule that is broken raises ``Broken``.
+A ``Case`` specifies how to open the environment, and which fault to try on it. A violated rule raises ``Broken``.
 """
 
 from meshkit_chaos.conformance.case import Broken, Case, Check, undo_elsewhere

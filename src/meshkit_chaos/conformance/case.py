@@ -1,7 +1,7 @@
-"""What is put to the test: an environment that can be opened as often as needed, and a fault to be tried on it.
+"""The conformance kit's test case: an environment that can be opened repeatedly, and a fault to try on it.
 
-A check takes a case and raises ``Broken`` where a rule is broken, in a sentence that names the rule's reader: whoever wrote the
-environment or the fault. It refuses nothing else and gives nothing.
+A check takes a case and returns nothing. If a rule is violated, it raises ``Broken`` with a message for the author of the
+environment or the fault.
 """
 
 from __future__ import annotations
@@ -25,17 +25,19 @@ _LOOK_EVERY_S: Final = 0.02
 
 
 class Broken(AssertionError):
-    """A rule is broken: which one, and what was seen instead."""
+    """A conformance rule is violated. The message names the rule and what was observed instead."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Case:
-    """``open`` gives a deployed environment, fresh each time, and ends it; it is entered inside the loop that ``run`` makes.
+    """The environment, and optionally the fault, that the conformance checks test.
 
-    ``fault`` is tried on ``targets`` (default: the first member) with ``parameters``. ``elsewhere`` pulls levers as another
-    process would, knowing nothing of this one; without it that rule is not checked. ``within_s``: how long an effect, or its
-    end, may take to be seen. ``without``: levers that the environment has and this machine cannot pull.
-    ``tolls``: False where it cannot count what a fault cost.
+    ``open`` deploys a fresh environment each time and tears it down. It is entered inside the event loop that ``run`` creates.
+
+    ``fault`` is injected into ``targets`` (by default the first member) with ``parameters``. ``elsewhere`` runs actions as an
+    unrelated process would; without it, that rule is not checked. ``within_s`` is how long an effect or its end may take to
+    appear. ``without`` lists actions that the environment supports but this machine cannot run. ``tolls`` is False if the
+    environment cannot measure a fault's impact.
     """
 
     open: Callable[[], AbstractAsyncContextManager[Environment]]
@@ -50,7 +52,7 @@ class Case:
     tolls: bool = True
 
     def aim(self, environment: Environment) -> Aim:
-        """The case's fault, aimed as a run would."""
+        """Return the targets and parameters for injecting the case's fault, as a run would build them."""
         assert self.fault is not None
         members = environment.capabilities().members
         return Aim(
@@ -64,7 +66,10 @@ class Case:
         )
 
     async def until(self, environment: Environment, wrong: Callable[[States], str], rule: str) -> States:
-        """Look until nothing is wrong any more; raises Broken with the rule and what is still wrong when the time is over."""
+        """Poll the members' states until ``wrong`` reports no problem, and return those states.
+
+        On a timeout, raises Broken with the rule and the last problem.
+        """
         last, seen = "it was never observed", dict[str, Any]()
         for _ in range(max(1, round(self.within_s / _LOOK_EVERY_S))):
             seen = await environment.observe()
@@ -74,13 +79,13 @@ class Case:
         raise Broken(f"{rule}: {last}")
 
     async def as_before(self, environment: Environment, before: States, rule: str) -> None:
-        """Every invariant of every member holds again."""
+        """Wait until every member's fingerprint matches ``before`` again. Raises Broken on a timeout."""
         await self.until(environment, lambda now: "; ".join(differences(dict(before), dict(now))), rule)
 
 
 @dataclass(frozen=True, slots=True)
 class Check:
-    """One rule as a check. ``name`` is for people and test reports."""
+    """One conformance rule as a runnable check. ``name`` appears in test reports."""
 
     name: str
     work: Callable[[Case], Coroutine[Any, Any, None]]
@@ -90,7 +95,7 @@ class Check:
 
 
 async def undo_elsewhere(folder: Path, calls: tuple[LeverCall, ...]) -> None:
-    """Pull levers in a process of its own that knows nothing but the environment's state folder. Raises Broken."""
+    """Run actions in a separate process that knows only the environment's state directory. Raises Broken."""
     process = await asyncio.create_subprocess_exec(
         *(sys.executable, "-P", "-m", "meshkit_chaos.conformance.elsewhere_main", str(folder)),
         stdin=asyncio.subprocess.PIPE,

@@ -1,4 +1,4 @@
-"""The other process of ``undo_elsewhere``: opens an environment by its folder and pulls the lever calls that come as JSON."""
+"""The subprocess of ``undo_elsewhere``: it opens an environment by its directory and runs the actions given as JSON."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from meshkit_chaos.slo.codec import decode
 
 
 async def main(folder: Path, text: bytes) -> None:
-    """Raises EnvironmentProblem."""
+    """Open the environment in ``folder``, and run the JSON-encoded action calls. Raises EnvironmentProblem."""
     environment = open_environment(folder)
     if environment is None:
         raise EnvironmentProblem(f"there is no environment in {folder}")

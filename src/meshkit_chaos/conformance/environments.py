@@ -1,4 +1,7 @@
-"""Rules for environments: they look at what is there, do what is asked once or twice alike, and leave nothing behind."""
+"""Conformance rules for environments: they report the real state, run actions idempotently, and leave nothing behind.
+
+Each rule's function name is published as the name of its check.
+"""
 
 from __future__ import annotations
 
@@ -49,7 +52,7 @@ _NOBODY: Final = "no-such-member"
 
 
 def trials(environment: Environment, without: Collection[LeverName] = ()) -> dict[LeverName, tuple[LeverCall, LeverCall]]:
-    """Each lever that breaks something, with the one that undoes it, on the first member."""
+    """Return, for each disruptive action that the environment supports, a call on the first member and its undo."""
     members = environment.capabilities().members
     member, others = members[0], members[1:]
     shape = Shape(member=member, towards=others, policy=LinkPolicy(cut=True), layer=_LAYER, lasting=_LASTING)
@@ -66,17 +69,21 @@ def trials(environment: Environment, without: Collection[LeverName] = ()) -> dic
 
 
 def _conditions(member: str) -> Iterator[tuple[Impose, Lift]]:
-    """Each condition there is, mild enough for a member that it need not kill."""
+    """Yield an apply call and a remove call for each general condition, mild enough not to crash the member."""
     limits = (DescriptorLimit(more=50), CpuLimit(share=0.5), MemoryLimit(more=2**26), IoLimit(size=2**20))
     return _imposed(member, *limits, DiskFill(left=2**20), MovedClock(ahead=60), OtherCertificate(what="rotated"))
 
 
 def _acts(member: str) -> Iterator[tuple[Impose, Lift]]:
-    """What depends on what the member runs, and on what its operator can do: a case of its own fault tries it."""
+    """Yield the apply and remove calls for the conditions that depend on the member's programs or on custom actions.
+
+    Only a case with that specific fault can really inject these.
+    """
     return _imposed(member, ProcessHit(act="pause", program="no-such-program"), NamedLever(name="no-such-lever"))
 
 
 def _imposed(member: str, *conditions: Condition) -> Iterator[tuple[Impose, Lift]]:
+    """Yield, for each condition, the call that applies it to the member and the call that removes it."""
     for condition in conditions:
         lever = condition_name(condition)
         yield (
@@ -86,7 +93,7 @@ def _imposed(member: str, *conditions: Condition) -> Iterator[tuple[Impose, Lift
 
 
 def looks_broken(lever: LeverName, now: MemberState) -> bool:
-    """Whether a member is as a lever leaves it."""
+    """Return whether a member's state shows the effect of an action, such as being down after a kill."""
     match lever:
         case "kill" | "stop":
             return not now.up
@@ -101,7 +108,7 @@ def looks_broken(lever: LeverName, now: MemberState) -> bool:
 
 
 async def members_are_seen(case: Case) -> None:
-    """Every member that the capabilities name is observed, up, and nobody else."""
+    """Check that every member in the environment's capabilities is observed and is up."""
     async with case.open() as environment:
         members = environment.capabilities().members
         seen = await case.until(environment, lambda now: _not_up(now, members), "after deployment every member is up")
@@ -114,7 +121,7 @@ def _not_up(now: States, members: tuple[str, ...]) -> str:
 
 
 async def levers_act_and_are_undone(case: Case) -> None:
-    """Each lever is seen on its member and on no other one, twice is once, and its undo restores the fingerprint, twice too."""
+    """Check that each action affects only its member, that its undo restores the fingerprint, and that both are idempotent."""
     async with case.open() as environment:
         before = await environment.observe()
         for lever, (call, undo) in trials(environment, case.without).items():
@@ -128,17 +135,19 @@ async def levers_act_and_are_undone(case: Case) -> None:
 
 
 def _unbroken(call: LeverCall, lever: LeverName, now: States) -> str:
+    """Return "" if the call's member shows the action's effect, or else a description of its state."""
     return "" if looks_broken(lever, now[call.member]) else f"{call.member} is {now[call.member]}"
 
 
 async def _only(environment: Environment, before: States, call: LeverCall) -> None:
+    """Raise Broken if an action has changed any member other than its own."""
     others = {name: state for name, state in (await environment.observe()).items() if name != call.member}
     if changed := differences({name: state for name, state in before.items() if name != call.member}, others):
         raise Broken(f"{lever_name(call)} of {call.member} must not affect other members: {'; '.join(changed)}")
 
 
 async def undoing_nothing_does_nothing(case: Case) -> None:
-    """An undo where nothing was done changes no member and replaces no process."""
+    """Check that an undo without a preceding fault changes no member and replaces no process."""
     async with case.open() as environment:
         before = await environment.observe()
         for lever, (_, undo) in trials(environment, case.without).items():
@@ -151,7 +160,7 @@ async def undoing_nothing_does_nothing(case: Case) -> None:
 
 
 async def others_can_undo(case: Case) -> None:
-    """What is in force can be undone by a process that knows nothing of the one that did it."""
+    """Check that a separate process, with no knowledge of this one, can undo each action."""
     assert case.elsewhere is not None
     async with case.open() as environment:
         before = await environment.observe()
@@ -162,14 +171,14 @@ async def others_can_undo(case: Case) -> None:
 
 
 async def unknown_members_are_refused(case: Case) -> None:
-    """A lever on a member that is not there is an error, not silence."""
+    """Check that an action on an unknown member raises an error."""
     async with case.open() as environment:
         for call in (call for name, call in _all(_NOBODY).items() if name in environment.capabilities().all_levers):
             await _refused(environment, call, "an action on an unknown member must be rejected")
 
 
 async def missing_levers_are_refused(case: Case) -> None:
-    """A lever that the capabilities do not name is refused when it is pulled all the same, and touches nothing."""
+    """Check that an action which the environment does not support is rejected and changes nothing."""
     async with case.open() as environment:
         capabilities, before = environment.capabilities(), await environment.observe()
         for name, call in _all(capabilities.members[0]).items():
@@ -179,6 +188,7 @@ async def missing_levers_are_refused(case: Case) -> None:
 
 
 def _all(member: str) -> dict[LeverName, LeverCall]:
+    """Return one example call on a member for every action that exists, by action name."""
     calls: tuple[LeverCall, ...] = (
         *(Kill(member), Stop(member), Start(member), Pause(member), Resume(member)),
         Shape(member=member, towards=(member,), policy=LinkPolicy(cut=True), layer=_LAYER, lasting=Duration(10**9)),
@@ -191,6 +201,7 @@ def _all(member: str) -> dict[LeverName, LeverCall]:
 
 
 async def _refused(environment: Environment, call: LeverCall, rule: str) -> None:
+    """Run an action, and raise Broken unless the environment rejects it."""
     try:
         await environment.pull(call)
     except ChaosError:
@@ -199,7 +210,7 @@ async def _refused(environment: Environment, call: LeverCall, rule: str) -> None
 
 
 async def teardown_leaves_nothing(case: Case) -> None:
-    """Teardown ends every member, says that nothing is left, and says so again when it is done twice."""
+    """Check that teardown stops every member and reports no leftovers, also when it is repeated."""
     async with case.open() as environment:
         for time in ("once", "twice"):
             if left := await environment.teardown():

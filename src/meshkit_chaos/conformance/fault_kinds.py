@@ -1,4 +1,7 @@
-"""Rules for fault kinds: they do what they declare, can be seen to bite, and are undone from wherever they were left."""
+"""Conformance rules for fault kinds: they do what they declare, take effect observably, and can always be reverted.
+
+Each rule's function name is published as the name of its check.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +19,7 @@ def _fault_calls(case: Case, aim: Aim) -> tuple[tuple[LeverCall, ...], tuple[Lev
 
 
 async def it_does_what_it_declares(case: Case) -> None:
-    """Its calls are those it declares, on nobody but its targets, the same each time, and come back from a record."""
+    """Check that a fault's calls are declared, affect only its targets, are deterministic and survive serialisation."""
     assert case.fault is not None
     async with case.open() as environment:
         aim = case.aim(environment)
@@ -38,7 +41,7 @@ async def it_does_what_it_declares(case: Case) -> None:
 
 
 async def it_is_seen_to_bite(case: Case) -> None:
-    """Its effect is not there before, is seen once it is injected, and then its toll; nothing is left when it is undone."""
+    """Check that a fault's effect appears only after injection, that its impact is measurable, and that its revert is clean."""
     assert case.fault is not None
     async with case.open() as environment:
         aim, before = case.aim(environment), await environment.observe()
@@ -57,6 +60,7 @@ async def it_is_seen_to_bite(case: Case) -> None:
 
 
 async def _bites(case: Case, environment: Environment, before: States, effect: Effect, rule: str) -> None:
+    """Wait until an effect is observed on every target. Raises Broken with the rule on a timeout."""
     aim = case.aim(environment)
 
     def wrong(now: States) -> str:
@@ -72,7 +76,7 @@ async def _pull(environment: Environment, calls: tuple[LeverCall, ...]) -> None:
 
 
 async def twice_is_once(case: Case) -> None:
-    """Injected twice and undone twice, it leaves nothing."""
+    """Check that a fault which is injected twice and reverted twice leaves nothing behind."""
     assert case.fault is not None
     async with case.open() as environment:
         before = await environment.observe()
@@ -84,7 +88,7 @@ async def twice_is_once(case: Case) -> None:
 
 
 async def half_of_it_is_undone_too(case: Case) -> None:
-    """Wherever the runner dies among its calls: what was done of them is undone by the whole revert."""
+    """Check that the full revert undoes a partial injection, whichever call the runner died at."""
     assert case.fault is not None
     async with case.open() as environment:
         before = await environment.observe()
@@ -96,7 +100,7 @@ async def half_of_it_is_undone_too(case: Case) -> None:
 
 
 async def others_can_undo_it(case: Case) -> None:
-    """A process that knows nothing but the record and the environment's folder undoes it."""
+    """Check that a separate process can revert the fault with only the recorded calls and the environment's directory."""
     assert case.fault is not None
     assert case.elsewhere is not None
     async with case.open() as environment:

@@ -1,4 +1,4 @@
-"""All rules as a list, and how one of them is held against a case."""
+"""The list of all conformance rules, and the function that runs one against a test case."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ _FAULTS: Final[tuple[_Work, ...]] = (
 
 
 def checks(case: Case) -> tuple[Check, ...]:
-    """The rules for the case's fault, or where it names none for its environment."""
+    """Return the conformance checks for the case's fault or, if it has none, for its environment."""
     about = _ENVIRONMENTS if case.fault is None else _FAULTS
     if case.elsewhere is not None:
         about = (*about, of_environments.others_can_undo if case.fault is None else of_faults.others_can_undo_it)
@@ -35,5 +35,5 @@ def checks(case: Case) -> tuple[Check, ...]:
 
 
 def hold(check: Check, case: Case) -> None:
-    """Check one rule. Raises Broken, and whatever the environment raises."""
+    """Run one conformance check against a case. Raises Broken, and any error that the environment raises."""
     case.run(check.work(case))

@@ -1,1 +1,4 @@
-"""Which commit did it: builds of commits, runs of them, and what the runs say. Behind ``bisect`` and ``compare``."""
+"""Finds the commit that caused a failure, and compares two commits, by building and running them.
+
+This package implements the ``bisect`` and ``compare`` commands.
+"""

@@ -1,7 +1,7 @@
-"""Builds of commits: each made once, in a clean worktree, by that commit's own ``binaries``, and kept by digest.
+"""Builds each commit once in a clean worktree, with its own ``binaries``, and caches the output by digest.
 
-Takes an environment; gives the same environment with the binaries of a commit. Binaries that do not come from the repository
-stay what they are. Refuses an environment of which no commit could change anything.
+Given an environment, this module returns the same environment with the binaries of a commit. Binaries that do not come from the
+repository are unchanged. An environment that no commit could affect is rejected.
 """
 
 from __future__ import annotations
@@ -31,7 +31,10 @@ from meshkit_chaos.slo.codec import decode, encode
 
 
 class CommitBuild(Struct, frozen=True, kw_only=True):
-    """``digests``: by the names of the binaries. ``problem``: why the commit does not build."""
+    """The outcome of building one commit.
+
+    ``digests`` maps binary names to digests. ``problem`` is the reason if the commit does not build.
+    """
 
     digests: dict[str, str] = {}
     problem: str = ""
@@ -39,14 +42,16 @@ class CommitBuild(Struct, frozen=True, kw_only=True):
 
     @property
     def identity(self) -> str | None:
-        """Equal for builds of the same bytes; None for one that failed."""
+        """A string that is equal for builds with identical binaries, or None if the build failed."""
         return None if self.problem else " ".join(digest for _, digest in sorted(self.digests.items()))
 
 
 class BuildRecipe(Struct, frozen=True, kw_only=True):
-    """``varied``: binaries of the repository, with paths from its root. ``fixed``: the others, with absolute paths.
+    """The description of how to get an environment's binaries for any commit.
 
-    ``document``: the environment's, from the root; empty if the repository does not have it. ``given``: from ``--var``.
+    ``varied`` holds the binaries that come from the repository, with paths relative to its root. ``fixed`` holds the other
+    binaries, with absolute paths. ``document`` is the path of the environment file relative to the root, or empty if the
+    repository does not track it. ``given`` holds the values from ``--var``.
     """
 
     varied: tuple[BinaryDescription, ...]
@@ -56,7 +61,11 @@ class BuildRecipe(Struct, frozen=True, kw_only=True):
 
 
 def recipe_of(environment: EnvironmentDescription, repository: SourceRepository, *, folder: Path, at: Commit) -> BuildRecipe:
-    """``folder``: where the environment's document lies in the user's checkout. Raises UsageError."""
+    """Split an environment's binaries into those that come from the repository and those that stay fixed.
+
+    ``folder`` is the directory of the environment file in the user's checkout. Raises UsageError if no binary comes from the
+    repository, or if one is built in a directory outside it.
+    """
     values = {f"var.{name}": text for name, text in environment.vars.items()}
     varied, fixed = [], []
     for binary in environment.binaries.values():
@@ -87,7 +96,10 @@ def recipe_of(environment: EnvironmentDescription, repository: SourceRepository,
 def _as_built_then(
     recipe: BuildRecipe, repository: SourceRepository, commit: Commit, root: Path
 ) -> Sequence[BinaryDescription]:
-    """With the commit's own build commands, from its worktree ``root``. Where it has none that can be read, the recipe's."""
+    """Return the binaries to build, using the build commands from the commit's own environment file.
+
+    The recipe's commands are used if the commit's worktree has none that can be read.
+    """
     file = root / recipe.document
     then = load_environment(file.read_bytes(), path=str(file)).value if file.is_file() else None
     if then is None:
@@ -98,12 +110,16 @@ def _as_built_then(
     except ChaosError:
         return recipe.varied
     own = {one.name: {"build": one.build, "path": one.path, "folder": one.folder} for one in varied if one.build}
-    # Where the recipe has no command, nobody was asked to allow one.
+    # A binary without a build command in the recipe gets none, because the user never approved one.
     return [structs.replace(one, **own.get(one.name, {})) if one.build else one for one in recipe.varied]
 
 
 class CommitBuilds:
-    """Kept in ``folder``: a record and the logs of each commit, and each binary once. ``say`` is told when a build begins."""
+    """An on-disk cache that builds commits on demand.
+
+    ``folder`` holds a record and the logs for each commit, and one copy of each binary. ``report`` is called when a build
+    starts.
+    """
 
     def __init__(
         self, folder: Path, recipe: BuildRecipe, *, worktrees: Worktrees, clock: Clock, say: Callable[[str], None]
@@ -115,10 +131,11 @@ class CommitBuilds:
 
     @property
     def known(self) -> Mapping[str, CommitBuild]:
-        """By commit."""
+        """The cached builds, by commit id."""
         return self._known
 
     def of(self, commit: Commit) -> CommitBuild:
+        """Return the cached build of a commit, building the commit first if necessary. The build may have failed."""
         if commit.id not in self._known:
             self._say(f"building {commit}")
             self._known[commit.id] = self._build(commit)
@@ -127,7 +144,10 @@ class CommitBuilds:
         return self._known[commit.id]
 
     def needed(self, commit: Commit) -> CommitBuild:
-        """One without which nothing goes on. An earlier failure may have been the machine's, so it is tried again."""
+        """Return a successful build of a commit, or raise CannotRun if it does not build.
+
+        A cached failure is retried, because the machine may have caused it.
+        """
         if commit.id in self._known and self._known[commit.id].problem:
             del self._known[commit.id]
         if problem := self.of(commit).problem:
@@ -135,7 +155,7 @@ class CommitBuilds:
         return self._known[commit.id]
 
     def deployed(self, environment: EnvironmentDescription, commit: Commit) -> EnvironmentDescription:
-        """The environment that runs exactly the bytes which this commit gave."""
+        """Return the environment with its binaries replaced by the exact files built from this commit."""
         digests = self.of(commit).digests
         kept = [
             structs.replace(binary, path=str(self._binaries / digests[binary.name]), digest=digests[binary.name])
@@ -144,7 +164,7 @@ class CommitBuilds:
         return structs.replace(environment, binaries={binary.name: binary for binary in (*kept, *self._recipe.fixed)})
 
     def _read(self, path: Path) -> CommitBuild | None:
-        """None if the record is damaged or a binary is gone: then it is built again."""
+        """Load a build record, or return None to force a rebuild if it is damaged or one of its binaries is gone."""
         try:
             made = decode(path.read_bytes(), CommitBuild)
         except (msgspec.MsgspecError, ValueError):
@@ -152,6 +172,10 @@ class CommitBuilds:
         return made if all((self._binaries / digest).is_file() for digest in made.digests.values()) else None
 
     def _build(self, commit: Commit) -> CommitBuild:
+        """Build a commit's binaries in a temporary worktree, and store them.
+
+        Return their digests, or the first problem.
+        """
         marked, digests, seconds = self._worktrees.marked, {}, 0.0
         with self._worktrees.of(commit, purpose="build") as root:
             place = Workplace(base=root, logs=self._records / commit.id, seen={**os.environ, **marked}, clock=self._clock)
@@ -168,6 +192,7 @@ class CommitBuilds:
         return CommitBuild(digests=digests, seconds=seconds)
 
     def _keep(self, file: Path, digest: str) -> None:
+        """Copy a binary into the cache under its digest, atomically and durably."""
         make_folders(self._binaries)
         partial = self._binaries / ".new"
         with file.open("rb") as source, partial.open("wb") as copy:

@@ -1,7 +1,7 @@
-"""Which scenarios a change concerns, by a table from paths to modules. Pure.
+"""Selects the scenarios that a code change affects, using a table that maps paths to modules.
 
-A path that the table does not know concerns every scenario, and a scenario without modules is concerned by any module: what
-somebody forgot to write down costs time, and hides nothing.
+A path that is not in the table affects every scenario, and a scenario without modules is affected by any module. An omission
+therefore costs time, but never hides a failure.
 """
 
 from __future__ import annotations
@@ -18,7 +18,10 @@ _EXAMPLE = 'for example, "src/election/": [leadership]'
 
 
 def read_table(data: bytes, *, path: str, modules: Collection[str] | None) -> ModuleTable:
-    """``modules``: those that scenarios name, if that is known. Raises DocumentError with every problem."""
+    """Parse the YAML table that maps path patterns to modules. Raise DocumentError with every problem found.
+
+    ``modules`` holds the module names that scenarios use, or None if they are unknown.
+    """
     composed = compose(data, path=path)
     problems = [problem for problem in composed.problems if problem.severity == "error"]
     if composed.root is not None:
@@ -32,6 +35,7 @@ def read_table(data: bytes, *, path: str, modules: Collection[str] | None) -> Mo
 
 
 def _mistakes(root: Node, modules: Collection[str] | None) -> Iterator[tuple[Node, str, str]]:
+    """Yield the YAML node, message and hint for each malformed row or unknown module in the table."""
     if not isinstance(root.children, dict):
         yield root, "expected a mapping from paths to lists of modules", _EXAMPLE
         return
@@ -45,6 +49,7 @@ def _mistakes(root: Node, modules: Collection[str] | None) -> Iterator[tuple[Nod
 
 
 def concerned(scenarios: Sequence[Scenario], table: ModuleTable, paths: Sequence[str]) -> tuple[Scenario, ...]:
+    """Return the scenarios whose modules the changed paths affect, or all scenarios if a path is not in the table."""
     touched: set[str] = set()
     for path in paths:
         rows = [modules for pattern, modules in table.items() if _covers(pattern, path)]
@@ -55,5 +60,6 @@ def concerned(scenarios: Sequence[Scenario], table: ModuleTable, paths: Sequence
 
 
 def _covers(pattern: str, path: str) -> bool:
+    """Return whether a glob pattern matches a path or one of its parent directories."""
     pattern = pattern.removeprefix("./").strip("/")
     return fnmatchcase(path, pattern) or fnmatchcase(path, f"{pattern}/*")

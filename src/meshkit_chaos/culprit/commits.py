@@ -1,7 +1,7 @@
-"""The commits between a good and a bad build, and which of them contains which. Pure.
+"""The commits between a good and a bad build, and their ancestry.
 
-A commit is known by its position: the good one is 0, parents come before their children, and the bad one is last. A set of
-commits is an integer with one bit for each position, because a search intersects thousands of them for every run.
+A commit is identified by its position: the good commit is 0, parents come before their children, and the bad commit is last. A
+set of commits is an integer with one bit for each position, because a search intersects thousands of sets for every run.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ GOOD: Final = 0
 
 
 class Commit(Struct, frozen=True, kw_only=True):
-    """A commit as git has it. ``reverts``: the commit that its message says it takes back."""
+    """A git commit. ``reverts`` is the id of the commit that it reverts according to its message, or empty."""
 
     id: str
     parents: tuple[str, ...] = ()
@@ -26,6 +26,7 @@ class Commit(Struct, frozen=True, kw_only=True):
 
     @property
     def short(self) -> str:
+        """The first ten characters of the commit id."""
         return self.id[:10]
 
     def __str__(self) -> str:
@@ -33,11 +34,12 @@ class Commit(Struct, frozen=True, kw_only=True):
 
 
 def set_of(members: Iterable[int]) -> CommitSet:
+    """Convert commit positions into a bit set."""
     return sum(1 << position for position in set(members))
 
 
 def positions(commits: CommitSet) -> Iterator[int]:
-    """The members of a set, oldest first."""
+    """Yield the positions of the commits in a bit set, oldest first."""
     while commits:
         lowest = commits & -commits
         yield lowest.bit_length() - 1
@@ -45,9 +47,10 @@ def positions(commits: CommitSet) -> Iterator[int]:
 
 
 class CommitRange:
-    """``ancestors`` and ``descendants`` of a commit include itself. The good commit stands in for all that is older.
+    """The graph of the commits from a good to a bad commit, indexed by position.
 
-    ``behind``: commits of branches that began before the good commit, and have not merged it.
+    The ``ancestors`` and ``descendants`` of a commit include the commit itself. The good commit represents everything older.
+    ``behind`` holds the commits on branches that forked before the good commit and have not merged it.
     """
 
     def __init__(self, commits: Sequence[Commit]) -> None:
@@ -75,14 +78,15 @@ class CommitRange:
         }
 
     def contains(self, commit: int, ancestor: int) -> bool:
+        """Return whether the commit at position ``commit`` is ``ancestor`` or one of its descendants."""
         return bool(self.ancestors[commit] >> ancestor & 1)
 
     def older_parent(self, commit: int) -> str:
-        """The id of its parent if that lies before the good commit, where nothing is run; else empty."""
+        """Return the id of a commit's first parent if it predates the range and is never run, or else an empty string."""
         return next((name for name in self.commits[commit].parents[:1] if name not in self.position), "")
 
     def merged_by(self, commit: int) -> int | None:
-        """The merge that brought a commit into the bad commit's own line; None if it was made there."""
+        """Return the merge that brought a commit into the bad commit's mainline, or None if it was made there."""
         on_the_line = self.bad
         while self.contains(self.parents[on_the_line][0], commit):
             on_the_line = self.parents[on_the_line][0]

@@ -1,7 +1,7 @@
-"""How two builds differ, from runs that were made in pairs: the same seed and moment, one right after the other. Pure.
+"""Compares two builds statistically, using pairs of consecutive runs with the same seed and injection offset.
 
-The tests are exact and assume no distribution. All of one comparison share ``FALSE_CLAIMS``, however many scenarios and
-objectives it has. A time is an interval, and only what is sure of it counts towards a difference.
+The tests are exact and assume no distribution. All tests in one comparison share ``FALSE_POSITIVE_RATE``, however many
+scenarios and objectives it covers. Each time is an interval, and only the part of a difference that is certain counts.
 """
 
 from __future__ import annotations
@@ -19,11 +19,11 @@ from meshkit_chaos.gate.exact_tests import fisher
 from meshkit_chaos.judge.phrases import at_least, at_most, counted
 
 FALSE_CLAIMS: Final = 0.05
-"""Of comparisons of equal builds, at most this share claims any difference."""
+"""The maximum share of comparisons between equal builds that report any difference."""
 MOST_PAIRS: Final = 200
 _USUAL_PAIRS: Final = 12
 _CLAIMS: Final = 4
-"""What can be claimed of an objective: slower, faster, fails more, fails less."""
+"""The number of one-sided tests for each objective: slower, faster, fails more and fails less."""
 
 DifferenceKind = Literal["fails", "slower", "undecided", "mended", "faster", "same"]
 TrialPair = tuple[CommitTrial, CommitTrial]
@@ -31,7 +31,10 @@ _Results = Sequence[tuple[ObjectiveResult, ObjectiveResult]]
 
 
 class BuildDifference(Struct, frozen=True, kw_only=True):
-    """One objective in both builds. ``least``, ``most``: how much longer the head takes, in ns; None: no bound is known."""
+    """The difference between the base and the head build in one objective.
+
+    ``least`` and ``most`` bound how much longer the head takes, in nanoseconds. Each is None if no bound is known.
+    """
 
     scenario: str
     objective: str
@@ -45,12 +48,18 @@ class BuildDifference(Struct, frozen=True, kw_only=True):
 
 
 def usual_pairs(objectives: int) -> int:
-    """Enough pairs to find a doubled time. Twice the objectives leave each half the error rate, which costs one more pair."""
+    """Return the number of run pairs needed to detect a doubled time, given the number of objectives.
+
+    Doubling the objectives halves the error rate available to each, which costs one more pair.
+    """
     return _USUAL_PAIRS + (objectives - 1).bit_length()
 
 
 def differences(trials: Mapping[str, Sequence[TrialPair]]) -> tuple[BuildDifference, ...]:
-    """``trials``: by scenario, pairs of (base, head). A scenario whose runs decided nothing is undecided, never the same."""
+    """Compare the base and the head build in every objective. ``trials`` holds (base, head) pairs by scenario.
+
+    A scenario whose runs had no verdict is reported as undecided, never as the same.
+    """
     asked = [
         (scenario, objective)
         for scenario, pairs in trials.items()
@@ -61,6 +70,7 @@ def differences(trials: Mapping[str, Sequence[TrialPair]]) -> tuple[BuildDiffere
 
 
 def _difference(scenario: str, objective: str, pairs: Sequence[TrialPair], level: float) -> BuildDifference:
+    """Compare the failures and times of one objective across pairs of (base, head) runs, at a significance level."""
     results = [
         (base.results[objective], head.results[objective])
         for base, head in pairs
@@ -86,6 +96,10 @@ def _difference(scenario: str, objective: str, pairs: Sequence[TrialPair], level
 
 
 def _claim(before: int, after: int, runs: int, least: float, most: float, level: float) -> tuple[DifferenceKind, str] | None:
+    """Classify and describe how the head differs from the base, or return None if no difference was found.
+
+    ``low`` and ``high`` bound how much longer the head takes, in nanoseconds.
+    """
     counts = f"in {after} of {runs} runs (base: {before})"
     if fisher(old_failures=before, old_runs=runs, new_failures=after, new_runs=runs) <= level:
         slower = f"; {_amount(least, most)} slower" if least > 0 else ""
@@ -100,6 +114,7 @@ def _claim(before: int, after: int, runs: int, least: float, most: float, level:
 
 
 def _no_claim(results: _Results, bound: float, level: float) -> tuple[DifferenceKind, str]:
+    """Report that the builds are the same to within ``bound`` nanoseconds, or undecided if there are too few runs."""
     runs = f"{counted(len(results), 'run')} of each build"
     if not _cut(len(results), level):
         return "undecided", f"too few runs to detect any difference: {runs}"
@@ -110,14 +125,15 @@ def _no_claim(results: _Results, bound: float, level: float) -> tuple[Difference
 
 
 def _amount(least: float, most: float) -> str:
+    """Format the bounds of a time difference in nanoseconds, as "X to Y" or "at least X"."""
     return f"{at_least(int(least))} to {at_most(int(most))}" if isfinite(most) else f"at least {at_least(int(least))}"
 
 
 def _shift(results: _Results, level: float) -> tuple[float, float]:
-    """Bounds of how much longer the head takes, each wrong with a chance of at most ``level``.
+    """Return bounds on how much longer the head takes, each wrong with a probability of at most ``level``.
 
-    They are the shifts that Wilcoxon's signed-rank test does not reject. Source: M. Hollander and D. A. Wolfe, *Nonparametric
-    Statistical Methods* (1973), section 3.3.
+    They delimit the shifts that Wilcoxon's signed-rank test does not reject. Source: M. Hollander and D. A. Wolfe,
+    *Nonparametric Statistical Methods* (1973), section 3.3.
     """
     timed = [(base, head) for base, head in results if base.lo is not None and head.lo is not None]
     cut = _cut(len(timed), level)
@@ -129,16 +145,18 @@ def _shift(results: _Results, level: float) -> tuple[float, float]:
 
 
 def _surely_longer(one: ObjectiveResult, other: ObjectiveResult) -> float:
+    """Return a lower bound on how much longer the first time is than the second, or -inf if there is no bound."""
     return -inf if one.lo is None or other.hi is None else one.lo - other.hi
 
 
 def _averages(values: Sequence[float]) -> list[float]:
+    """Return the sorted averages of all pairs of values, including each value paired with itself."""
     return sorted((one + other) / 2 for one, other in combinations_with_replacement(values, 2))
 
 
 @cache
 def _cut(pairs: int, level: float) -> int:
-    """How many of the smallest sums of signed ranks have a chance of at most ``level`` together."""
+    """Return how many of the smallest Wilcoxon signed-rank sums have a combined probability of at most ``level``."""
     ways = [1]
     for rank in range(1, pairs + 1):
         ways = [without + with_it for without, with_it in zip(ways + [0] * rank, [0] * rank + ways, strict=True)]

@@ -1,6 +1,6 @@
-"""A comparison in words: its verdict, and its text for a terminal and for a pull request. Pure.
+"""Formats a comparison of two builds: its overall verdict, and its text for a terminal or a pull request.
 
-A result may come from a job that ran a stranger's code, so every text of it is escaped and cut to length.
+A result may come from a job that ran untrusted code, so its text is escaped and truncated in the Markdown output.
 """
 
 from __future__ import annotations
@@ -23,12 +23,15 @@ _SIGNS: Final[dict[DifferenceKind, str]] = {
 }
 _LONGEST_TEXT: Final = 400
 _LONGEST_TABLE: Final = 40_000
-"""GitHub takes 65,536 characters in a comment."""
+"""The maximum length of the table, which keeps a comment within GitHub's limit of 65,536 characters."""
 _MOST_NOTES: Final = 3
 
 
 def overall(differences: Sequence[BuildDifference]) -> tuple[Literal["pass", "fail", "inconclusive"], str]:
+    """Return the overall verdict of a build comparison, with a sentence that names the scenarios responsible."""
+
     def scenarios(*kinds: DifferenceKind) -> str:
+        """List the scenarios that have a difference of one of these kinds, as text."""
         return listed(dict.fromkeys(one.scenario for one in differences if one.kind in kinds))
 
     if worse := scenarios("fails", "slower"):
@@ -40,12 +43,13 @@ def overall(differences: Sequence[BuildDifference]) -> tuple[Literal["pass", "fa
 
 
 def compare_text(result: CompareResult) -> str:
+    """Format a comparison of two builds for a terminal, worst differences first."""
     rows = [f"  {_SIGNS[one.kind]} {_about(one)}: {one.sentence}" for one in _worst_first(result)]
     return "\n".join([result.sentence, *rows, f"  base {result.base}", f"  head {result.head}", *result.notes])
 
 
 def compare_markdown(result: CompareResult) -> str:
-    """The summary of a check, and the comment on a pull request."""
+    """Format a comparison of two builds as Markdown, for a check summary or a pull request comment."""
     table = "| | scenario | head compared with base |\n|---|---|---|" if result.differences else ""
     for shown, one in enumerate(_worst_first(result)):
         if len(table) > _LONGEST_TABLE:
@@ -66,8 +70,10 @@ def _worst_first(result: CompareResult) -> list[BuildDifference]:
 
 
 def _about(one: BuildDifference) -> str:
+    """Return the scenario of a difference, followed by its objective if it has one."""
     return f"{one.scenario}, {one.objective}" if one.objective else one.scenario
 
 
 def _text(text: str) -> str:
+    """Truncate untrusted text and escape it for Markdown."""
     return markdown(clipped(text, _LONGEST_TEXT))

@@ -1,4 +1,4 @@
-"""A search in words: its answer, and whatever about the commits somebody should know before believing it. Pure."""
+"""Describes a bisect search in text: its conclusion, and the caveats about the commits involved."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ _WORTH_A_LOOK: Final = 0.25
 
 
 def percent(certainty: float) -> str:
-    """Rounded down, and never 100."""
+    """Format a certainty as a percentage that is rounded down and never reaches 100."""
     return f"{min(999, floor(certainty * 1000)) / 10:g} %"
 
 
 def answer(search: CulpritSearch, state: SearchState) -> str:
-    """One sentence."""
+    """Describe the outcome of a bisect search in one sentence, including the suspects and the certainty."""
     if state.outcome == "same-build":
         return "No commit caused the failure: the good and the bad commit produce identical binaries"
     if state.suspects is None:
@@ -42,7 +42,7 @@ def answer(search: CulpritSearch, state: SearchState) -> str:
 
 
 def remarks(search: CulpritSearch, state: SearchState) -> Iterator[str]:
-    """Merges, reverts, second steps, and commits that could not be run."""
+    """Yield notes on a bisect search: merges, reverts, additional regressions, and commits that were skipped."""
     commits = search.history.commits
     if state.outcome == "found" and state.suspects is not None:
         yield from _of_the_culprit(search, state.suspects.commits.bit_length() - 1)
@@ -77,6 +77,7 @@ def remarks(search: CulpritSearch, state: SearchState) -> Iterator[str]:
 
 
 def _of_the_culprit(search: CulpritSearch, position: int) -> Iterator[str]:
+    """Yield notes if the culprit is a merge or a revert, was made on a branch, or has an untested parent."""
     culprit = search.history.commits[position]
     if len(culprit.parents) > 1:
         yield "This commit is a merge, and neither parent fails like this alone, so check how the two sides interact."
@@ -92,6 +93,7 @@ def _of_the_culprit(search: CulpritSearch, position: int) -> Iterator[str]:
 
 
 def _named(search: CulpritSearch, commits: CommitSet) -> str:
+    """Describe a single commit in full, or several commits as "one of N commits" with their short ids."""
     if commits.bit_count() == 1:
         return str(search.history.commits[commits.bit_length() - 1])
     return f"one of {commits.bit_count()} commits: {_shorts(search, commits)}"
@@ -102,12 +104,13 @@ def _shorts(search: CulpritSearch, commits: CommitSet) -> str:
 
 
 def _results(search: CulpritSearch, position: int) -> tuple[ObjectiveResult, ...]:
+    """Return the results of the searched objective from the conclusive runs of the commit at a position."""
     name = search.history.commits[position].id
     return tuple(one.results[search.objective or next(iter(one.results))] for one in search.decided if one.commit == name)
 
 
 def tried_commits(search: CulpritSearch, state: SearchState, build_problems: Mapping[str, str]) -> Iterator[TriedCommit]:
-    """Those that were run, or could not be."""
+    """Yield each commit that was run, or that could not be built or evaluated, with its results, oldest first."""
     suspects = state.suspects.commits if state.suspects else 0
     problems = {trial.commit: f"no verdict: {trial.problem}" for trial in search.trials if not search.decides(trial)}
     problems |= {commit: f"does not build: {problem}" for commit, problem in build_problems.items() if problem}
@@ -118,7 +121,7 @@ def tried_commits(search: CulpritSearch, state: SearchState, build_problems: Map
 
 
 def runs_in_words(runs: Sequence[ObjectiveResult]) -> str:
-    """Such as ``3 of 9 runs failed; median 1.2–1.3 s, worst 4.1–4.2 s``."""
+    """Summarize runs, such as ``3 of 9 runs failed; median 1.2–1.3 s, worst 4.1–4.2 s``."""
     said = f"{sum(one.failed for one in runs)} of {counted(len(runs), 'run')} failed"
     times = sorted(
         ((one.lo, one.hi) for one in runs if one.lo is not None), key=lambda time: inf if time[1] is None else time[1]
@@ -127,7 +130,7 @@ def runs_in_words(runs: Sequence[ObjectiveResult]) -> str:
 
 
 def key_facts(result: BisectResult) -> list[tuple[str, str]]:
-    """Names and values, the same on the terminal, the page and the ticket."""
+    """Return the labels and values that summarize a bisect result on the terminal, the page and the ticket."""
     facts = [("scenario", f"{result.scenario}, {result.objective}" if result.objective else result.scenario)]
     if result.outcome in ("found", "one-of"):
         for label, after in (("before", False), ("after", True)):
@@ -137,7 +140,7 @@ def key_facts(result: BisectResult) -> list[tuple[str, str]]:
 
 
 def bisect_text(result: BisectResult) -> str:
-    """For a terminal."""
+    """Format the result of a bisect search for a terminal."""
     facts = [f"  {label:<9} {value}" for label, value in key_facts(result)]
     command = [f"To reproduce: {result.command}"] if result.command else []
     return "\n".join([result.sentence, *facts, *result.notes, *command])

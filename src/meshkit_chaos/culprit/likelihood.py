@@ -1,7 +1,7 @@
-"""How strongly the runs before and after a commit say that something changed there. Pure.
+"""Measures how strongly the runs before and after a commit indicate that the commit changed something.
 
-Takes two tallies of runs; gives logarithms of Bayes factors, "it got worse" against "nothing changed": one for how often runs
-fail, one for how long they take. Neither failure rates nor usual times have to be known; they are averaged out.
+From two tallies of runs, it computes log Bayes factors for "it got worse" against "nothing changed": one for the failure rate
+and one for the times. The true failure rates and typical times need not be known, because they are marginalized out.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 
 from meshkit_chaos.culprit.trials import ObjectiveResult
 
-# Failure rates, and how common each is taken to be. Most good builds never fail, but some are flaky, too.
+# Failure rates with their prior probabilities. Most good builds never fail, but some are flaky.
 _RATES_BEFORE: Final = {0.002: 0.8, 0.03: 0.11, 0.1: 0.06, 0.3: 0.03}
 _RATES_AFTER: Final = {0.1: 0.15, 0.2: 0.2, 0.35: 0.15, 0.5: 0.15, 0.75: 0.1, 0.99: 0.25}
 _RISES: Final = [
@@ -25,17 +25,20 @@ _RISES: Final = [
 
 _USUAL_SCATTER: Final = 0.1
 _SCATTER_RUNS: Final = 3
-"""Until runs show how much times scatter, it is taken to be 10 %, as firmly as three runs would show it."""
+"""The weight, in runs, of the prior assumption that times vary by 10 %."""
 _DRIFT: Final = 0.05
-"""However well times agree, a machine drifts by about this share."""
+"""The relative amount by which a machine's times drift, however closely the measured times agree."""
 _USUAL_SHIFT: Final = 4.0
-"""The size of a slowdown that is expected, in standard deviations."""
+"""The expected size of a slowdown, in standard deviations."""
 _NEAR: Final = 3.0
-"""Times within so many standard deviations of their limit cross it now and then."""
+"""Times within this many standard deviations of their limit occasionally exceed it."""
 
 
 class RunTally(NamedTuple):
-    """Sums over runs. A time enters as the logarithm of its share of the limit, so 0 is at the limit."""
+    """Summary statistics of runs: their count, and the count, sum and sum of squares of their times.
+
+    Each time is the logarithm of its ratio to the limit, so 0 means exactly at the limit.
+    """
 
     runs: int = 0
     timed: int = 0
@@ -44,19 +47,21 @@ class RunTally(NamedTuple):
 
     @property
     def mean(self) -> float:
+        """The mean logarithmic time of the timed runs."""
         return self.total / self.timed
 
     @property
     def scatter(self) -> float:
-        """The sum of squared distances from the mean."""
+        """The sum of the squared deviations of the logarithmic times from their mean."""
         return self.squares - self.total * self.mean
 
 
 def tally_of(result: ObjectiveResult) -> RunTally:
+    """Return the tally for a single run, including its time if that has an upper bound and a limit."""
     if result.lo is None or not result.hi or not result.limit:
         return RunTally(runs=1)
     time = log((result.lo + result.hi) / 2 / result.limit)
-    blur = (1 - result.lo / result.hi) ** 2 / 12  # the truth lies anywhere in the interval
+    blur = (1 - result.lo / result.hi) ** 2 / 12  # the true time is uniform within the interval
     return RunTally(runs=1, timed=1, total=time, squares=time**2 + blur + _DRIFT**2)
 
 
@@ -65,14 +70,18 @@ def summed(tallies: Iterable[RunTally]) -> RunTally:
 
 
 def log_sum(logarithms: Iterable[float]) -> float:
-    """The logarithm of a sum whose terms are given as logarithms."""
+    """Return the logarithm of a sum whose terms are given as logarithms, without overflow."""
     terms = list(logarithms)
     largest = max(terms)
     return largest + log(sum(exp(term - largest) for term in terms))
 
 
 class FailureRates(NamedTuple):
-    """``evidence``: the logarithm of the chance of the runs. ``before``, ``after``: the chance that a further run fails."""
+    """The fit of a failure-rate hypothesis to the observed runs.
+
+    ``evidence`` is the log probability of the runs. ``before`` and ``after`` are the probabilities that another run fails,
+    before and after the commit.
+    """
 
     evidence: float
     before: float
@@ -81,21 +90,23 @@ class FailureRates(NamedTuple):
 
 @lru_cache(maxsize=1 << 16)
 def risen_rates(before: tuple[int, int], after: tuple[int, int]) -> FailureRates:
-    """If failures became more frequent. Each side is (passes, failures)."""
+    """Evaluate the hypothesis that the failure rate increased at a commit. Each side is (passes, failures)."""
     return _averaged([(log(common) + _chance(old, *before) + _chance(new, *after), old, new) for old, new, common in _RISES])
 
 
 def steady_rate(passes: int, failures: int) -> FailureRates:
-    """If every commit fails equally often."""
+    """Evaluate the hypothesis that every commit has the same failure rate."""
     rates = [*_RATES_BEFORE.items(), *_RATES_AFTER.items()]
     return _averaged([(log(common / 2) + _chance(rate, passes, failures), rate, rate) for rate, common in rates])
 
 
 def _chance(rate: float, passes: int, failures: int) -> float:
+    """Return the log probability of a sequence with these numbers of passes and failures at a given failure rate."""
     return passes * log(1 - rate) + failures * log(rate)
 
 
 def _averaged(cases: list[tuple[float, float, float]]) -> FailureRates:
+    """Combine cases of (log weight, rate before, rate after) into the total evidence and the posterior mean rates."""
     evidence = log_sum(weight for weight, _, _ in cases)
     return FailureRates(
         evidence,
@@ -105,7 +116,7 @@ def _averaged(cases: list[tuple[float, float, float]]) -> FailureRates:
 
 
 def slowdown(before: RunTally, after: RunTally) -> float:
-    """The evidence that times became longer; 0 if one side has none.
+    """Return the log Bayes factor for the times having become longer, or 0 if either side has no times.
 
     Source: M. Gönen and others, *The Bayesian two-sample t test*, The American Statistician 59 (2005) 252-257.
     """
@@ -120,7 +131,7 @@ def slowdown(before: RunTally, after: RunTally) -> float:
 
 
 def near_the_limit(passes: RunTally) -> bool:
-    """Whether runs pass so narrowly that their slowness explains why others fail."""
+    """Return whether passing runs are so close to the limit that slowness explains why other runs fail."""
     if not passes.timed:
         return False
     variance = (passes.scatter + _SCATTER_RUNS * _USUAL_SCATTER**2) / (passes.timed - 1 + _SCATTER_RUNS)

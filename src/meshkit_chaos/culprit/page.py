@@ -1,6 +1,6 @@
-"""A search as ``bisect.html``: one file that loads nothing and runs no script. Pure.
+"""Renders a bisect search as ``bisect.html``, a single file that loads nothing and runs no script.
 
-Its drawing has a row for each commit that was tried, oldest first, and a mark for each run on one axis of time.
+Its chart has a row for each commit that was tried, oldest first, and a mark for each run on a shared time axis.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ _STYLES: Final = ("report/templates/shared.css", "culprit/templates/bisect.css")
 
 
 def bisect_page(result: BisectResult) -> str:
-    """Write the document."""
+    """Render the result of a bisect search as a self-contained HTML page."""
     runs = [run for one in result.tried for run in one.runs]
     limit = max((run.limit or 0 for run in runs), default=0)
     longest = max([limit, *(run.hi or run.lo or 0 for run in runs)])
@@ -43,19 +43,21 @@ def bisect_page(result: BisectResult) -> str:
         rows=[(one, _row(one, axis, limit) if longest else "") for one in result.tried],
         scale=_scale(axis, limit) if longest else "",
         counted=counted,
-        styles=Markup(styles),  # noqa: S704  # our own files
+        styles=Markup(styles),  # noqa: S704  # packaged files
         styles_digest=base64.b64encode(hashlib.sha256(styles.encode()).digest()).decode(),
     )
     return visible(text) + "\n"
 
 
 def _scale(axis: TimeAxis, limit: int) -> Markup:
+    """Draw the labelled time axis of the chart as SVG, including the limit."""
     ticks = [svg.text(label, x=axis.at(at), y=32, class_="tick", anchor="middle") for at, label in axis.ticks(6)]
     named = svg.text(f"limit {say(limit)}", x=axis.at(limit), y=13, class_="tick limit", anchor="middle")
     return svg.drawing(*ticks, named, height=38, label=f"Recovery times; the limit is {say(limit)}", class_="times")
 
 
 def _row(tried: TriedCommit, axis: TimeAxis, limit: int) -> Markup:
+    """Draw the run times of one commit as an SVG row, with grid lines and the limit."""
     height = min(max(_LOWEST_ROW, _PER_RUN * len(tried.runs)), _HIGHEST_ROW)
     grid = [svg.vertical(axis.at(at), top=0, bottom=height, class_="grid") for at, _ in axis.ticks(6)]
     marks = [
@@ -68,6 +70,10 @@ def _row(tried: TriedCommit, axis: TimeAxis, limit: int) -> Markup:
 
 
 def _mark(run: ObjectiveResult, lo: int, axis: TimeAxis, *, y: float) -> Markup:
+    """Draw one run's time interval as a horizontal line with a tooltip.
+
+    An unbounded time extends to the right edge.
+    """
     end, kind = (100.0, "endless") if run.hi is None else (axis.at(run.hi), "run")
     tip = svg.element("title", f"{run.verdict}: {say_time(lo, run.hi)}")
     return svg.group(tip, svg.horizontal(axis.at(lo), end, y=y, class_=f"{kind} {run.verdict}"))

@@ -1,7 +1,9 @@
-"""One comment on a pull request of GitHub, renewed by each comparison (https://docs.github.com/rest/issues/comments).
+"""Posts a comparison as a single GitHub pull request comment, which each later comparison updates.
 
-The pull request is found by the commit at its head, which the workflow's event tells. The result does not choose where it is
-posted: a stranger's code may have written it. Written from the documentation; it has not been run against the live service.
+The pull request is found by its head commit, which comes from the workflow's event. The result never determines where it is
+posted, because untrusted code may have written it.
+
+This module follows https://docs.github.com/rest/issues/comments and has not been run against the live service.
 """
 
 from __future__ import annotations
@@ -18,26 +20,34 @@ from meshkit_chaos.errors import CannotRun
 
 MARKER: Final = "<!-- meshkit-chaos compare -->"
 _PAGE: Final = 15
-"""So many of the longest comments fit into the largest answer that is read."""
+"""The number of maximum-length comments that fit into the largest response that is read."""
 _MOST_PAGES: Final = 200
 _T = TypeVar("_T")
 
 
 class _Head(Struct):
+    """The head commit of a pull request in the GitHub API."""
+
     sha: str
 
 
 class _PullRequest(Struct):
+    """The fields of a GitHub pull request that are needed to comment on it."""
+
     number: int
     head: _Head
     html_url: str
 
 
 class _User(Struct):
+    """The author of a comment in the GitHub API."""
+
     login: str
 
 
 class _Comment(Struct):
+    """A pull request comment in the GitHub API."""
+
     id: int
     user: _User | None
     body: str = ""
@@ -45,14 +55,21 @@ class _Comment(Struct):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PullRequests:
-    """``repository``: its address in the API. ``author``: the token's login; anybody could copy the marker into a comment."""
+    """A GitHub API client that creates or updates the comparison comment on a repository's pull requests.
+
+    ``repository`` is the repository's API address. ``author`` is the login of the token, which is checked because anyone could
+    copy the marker into a comment.
+    """
 
     exchange: HttpExchange
     repository: str
     author: str
 
     def comment(self, text: str, *, head: str) -> Iterator[tuple[str, str]]:
-        """What was done, and where. Nothing if the pull request has moved on: an old result must not replace a newer one."""
+        """Create or update the comment on each pull request whose head is ``head``, and yield the action and the URL.
+
+        Nothing is posted if the pull request has a newer head, because an old result must not replace a newer one.
+        """
         body = {"body": f"{MARKER}\n{text}"}
         for pull in [one for one in self._listed("pulls", list[_PullRequest]) if one.head.sha == head]:
             comments = f"issues/{pull.number}/comments"
@@ -64,9 +81,11 @@ class PullRequests:
             yield "commented" if ours is None else "renewed", pull.html_url
 
     def _is_ours(self, comment: _Comment) -> bool:
+        """Return whether a comment starts with the marker and was written by the token's user."""
         return comment.body.startswith(MARKER) and comment.user is not None and comment.user.login == self.author
 
     def _listed(self, path: str, kind: type[list[_T]]) -> Iterator[_T]:
+        """Yield the items from every page of a GitHub list endpoint. Raise CannotRun if there are too many pages."""
         for page in range(1, _MOST_PAGES + 1):
             found = self._document("GET", f"{path}?per_page={_PAGE}&page={page}", kind)
             yield from found
@@ -77,6 +96,7 @@ class PullRequests:
         )
 
     def _document(self, method: str, path: str, kind: type[_T], body: object = None) -> _T:
+        """Send a GitHub API request and decode the response as ``kind``. Raise CannotRun if it does not match."""
         try:
             return msgspec.convert(self._call(method, path, body).document(), kind)
         except msgspec.ValidationError as error:
@@ -84,6 +104,7 @@ class PullRequests:
             raise CannotRun(message, hint="check GITHUB_API_URL") from error
 
     def _call(self, method: str, path: str, body: object = None) -> Reply:
+        """Send a request to a path in the repository's GitHub API. Raise CannotRun if it fails."""
         answer = self.exchange.call(method, f"{self.repository}/{path}", json=body)
         if not isinstance(answer, Reply):
             hint = "the token needs `pull-requests: write`; it is safe to retry"

@@ -1,6 +1,7 @@
-"""What history knows of a scenario that fails: the last good commit, the first bad one, and where it struck. Pure.
+"""Finds the inputs for a bisect search in the history: the good and bad commits, and the injection points.
 
-The range is the one that the scenario's page suspects: that of a lasting change, else from the last pass to the next failure.
+The range matches the suspects on the scenario's page. It is the range of a lasting change, or else runs from the last pass to
+the next failure.
 """
 
 from __future__ import annotations
@@ -24,9 +25,11 @@ _SEVERITIES: Final = ("low", "medium", "high", "critical")
 
 
 class RedNight(Struct, frozen=True, kw_only=True):
-    """``failed``: the newest failure. ``good``, ``bad``: commits, empty if history has none. ``window``: in ns.
+    """A scenario's newest failure in the history, with the commit range and injection points for bisecting it.
 
-    ``current``: no pass came after it. ``first``: nor did another failure come right before it. ``besides``: what else changed.
+    ``failed`` is the failed result. ``good`` and ``bad`` are commits, and are empty if the history has none. ``window`` is the
+    injection window in nanoseconds. ``current`` is true if no pass followed the failure, and ``first`` if it also directly
+    followed a pass. ``besides`` lists what else changed.
     """
 
     failed: PastScenario
@@ -43,7 +46,10 @@ class RedNight(Struct, frozen=True, kw_only=True):
 def red_nights(
     reader: HistoryReader, *, scenarios: Sequence[str], environment_class: str, branch: str | None
 ) -> list[RedNight]:
-    """One for each scenario that has failed, the most severe first. ``branch`` None: that of its newest failure."""
+    """Return the newest failure of each scenario that has failed, most severe first.
+
+    If ``branch`` is None, each scenario uses the branch of its newest failure.
+    """
     subject = {"branch": branch} if branch else {}
     ask = Ask(environment_class=environment_class, subject=subject, newest=SCENARIO_RESULTS)
     found = [night for name in scenarios if (night := _red_night(_series(reader, structs.replace(ask, scenarios=(name,)))))]
@@ -51,7 +57,7 @@ def red_nights(
 
 
 def _series(reader: HistoryReader, ask: Ask) -> list[PastScenario]:
-    """Passes and failures that name their commit; of the cluster that failed last, if that has a past."""
+    """Load the passes and failures that name a commit, from the cluster that failed last if it has earlier results."""
     failed = reader.results(structs.replace(ask, verdicts=("fail",), newest=1))
     there = reader.results(only_in(cluster_of(failed[0]), ask)) if failed and cluster_of(failed[0]) else ()
     results = reader.results(ask) if seen_once(there) else there
@@ -59,6 +65,7 @@ def _series(reader: HistoryReader, ask: Ask) -> list[PastScenario]:
 
 
 def _red_night(results: Sequence[PastScenario]) -> RedNight | None:
+    """Describe the newest failure among a scenario's results (newest first), or return None if none failed."""
     failed = next((one for one in results if one.verdict == "fail"), None)
     if failed is None:
         return None
@@ -80,16 +87,17 @@ def _red_night(results: Sequence[PastScenario]) -> RedNight | None:
 
 
 def _range(failed: PastScenario, line: Sequence[PastScenario]) -> tuple[PastScenario | None, PastScenario]:
+    """Return the last good and the first bad result for a failure. The good result is None if there is none."""
     bad, good, _ = since_last_pass(failed, line)
     change = explaining_change(lasting_changes(runs_in_order(line)).shifts, failed)
     if change is not None:
         invocations = [one.invocation for one in line]
         before, after = map(invocations.index, change.between)
-        # A change of times may come before the first failure, and a search needs a build that fails.
+        # Times may change before the first failure, but a search needs a build that fails.
         good, bad = line[before], next((one for one in line[after::-1] if one.verdict == "fail"), failed)
     if good is None:
         return None, bad
-    # A commit that passed one night and failed another is not a good one.
+    # A commit that passed in one nightly run and failed in another is not good.
     failing = {one.subject["commit"] for one in line if one.verdict == "fail"}
     older = line[max(line.index(good), line.index(bad)) :]
     return next((one for one in older if one.subject["commit"] not in failing), None), bad

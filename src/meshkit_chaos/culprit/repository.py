@@ -1,7 +1,7 @@
-"""The repository that a mesh is built from: its commits, and worktrees of them.
+"""Access to the git repository from which the system under test is built: its commits and worktrees.
 
-The user's checkout, index and branches are never touched, and no hook runs. Refuses, as UsageError, what is no repository, no
-commit, or no range from good to bad; whatever else git refuses is CannotRun, in git's words.
+The user's checkout, index and branches are never modified, and no hooks run. An invalid repository, commit or range raises
+UsageError. Any other git failure raises CannotRun with git's own message.
 """
 
 from __future__ import annotations
@@ -31,12 +31,13 @@ _FETCH: Final = "in a shallow clone, run `git fetch --unshallow`; for another re
 
 @dataclass(frozen=True, slots=True)
 class SourceRepository:
-    """``root``: the top of the user's checkout."""
+    """The git repository of the system under test. ``root`` is the top-level directory of the user's checkout."""
 
     root: Path
 
     @classmethod
     def around(cls, folder: Path) -> SourceRepository:
+        """Return the git repository that contains a directory. Raise UsageError if there is none."""
         found = _git(folder, ("rev-parse", "--show-toplevel"))
         if found.returncode:
             hint = what_to_do(_complaint(found)) or "pass the checkout of the system under test with --source"
@@ -44,13 +45,17 @@ class SourceRepository:
         return cls(Path(os.fsdecode(found.stdout).removesuffix("\n")).resolve())
 
     def commit(self, name: str) -> Commit:
-        """By any name that git knows."""
+        """Resolve any git revision name to a commit. Raise UsageError if it does not name a commit."""
         found = _git(self.root, ("rev-parse", "--verify", "--quiet", "--end-of-options", f"{name}^{{commit}}"))
         if found.returncode or not found.stdout.strip().isalnum():
             raise UsageError(f"{name!r} is not a commit in {self.root}", hint=_FETCH)
         return self._log("--max-count=1", found.stdout.decode().strip())[0]
 
     def between(self, good: Commit, bad: Commit) -> CommitRange:
+        """Return the range of commits from ``good`` to ``bad``.
+
+        Raises UsageError if they are equal, if ``good`` is not an ancestor of ``bad``, or if the range is too long.
+        """
         if good == bad:
             raise UsageError(f"the good and the bad commit are both {good.short}", hint="pass an older commit with --good")
         if (fork := self.fork(good, bad)) != good.id:
@@ -65,46 +70,56 @@ class SourceRepository:
         return CommitRange([good, *commits])
 
     def touching(self, old: Commit, new: Commit, paths: Sequence[Path]) -> list[Commit]:
-        """The commits in between that change one of these files."""
+        """Return the commits after ``old`` and up to ``new`` that change any of the paths, oldest first."""
         return self._log("--reverse", f"{old.id}..{new.id}", paths=paths) if paths else []
 
     def changed_paths(self, base: Commit, head: Commit) -> list[str]:
-        """What ``head`` changed since the two parted. A file that was moved counts in both places."""
+        """Return the paths that ``head`` changed since its merge base with ``base``.
+
+        A moved file counts under both paths.
+        """
         return self._ask("diff", "--name-only", "--no-renames", "-z", self.fork(base, head), head.id, "--").split("\0")[:-1]
 
     def inside(self, path: Path) -> Path | None:
-        """A path from the root; None if it lies elsewhere. A link inside the checkout is not followed out of it."""
+        """Return a path relative to the repository root, or None if it lies outside the repository.
+
+        A symbolic link inside the checkout is not followed out of it.
+        """
         places = (Path(os.path.normpath(path.absolute())), path.resolve())
         return next((place.relative_to(self.root) for place in places if place.is_relative_to(self.root)), None)
 
     def tracked(self, path: Path, commit: Commit) -> Path | None:
-        """The same, if the commit has such a file."""
+        """Return a path relative to the repository root if the commit contains that file, and otherwise None."""
         inside = self.inside(path)
         there = inside is not None and not _git(self.root, ("cat-file", "-e", f"{commit.id}:{inside.as_posix()}")).returncode
         return inside if there else None
 
     def worktree_records(self) -> Path:
-        """Where git keeps a folder about each worktree, named as the worktree is."""
+        """Return the directory in which git keeps a subdirectory of metadata for each worktree, named after it."""
         return self.root / self._ask("rev-parse", "--git-common-dir").removesuffix("\n") / "worktrees"
 
     def check_out(self, commit: Commit, folder: Path, *, variables: Mapping[str, str]) -> None:
+        """Check out a commit and its submodules into a new detached worktree, running git with extra ``variables``."""
         self._ask("worktree", "add", "--quiet", "--detach", str(folder), commit.id, variables=variables)
         self._fill_submodules(folder, variables)
 
     def uncommitted(self) -> list[str]:
-        """Tracked files that differ from the commit that is checked out."""
+        """Return the tracked files that differ from the commit that is checked out."""
         rows = self._ask("--no-optional-locks", "status", "--porcelain", "-z", "--no-renames", "--untracked-files=no")
         return [row[3:] for row in rows.split("\0")[:-1]]
 
     def fork(self, one: Commit, other: Commit) -> str:
-        """The id of the commit at which the two parted."""
+        """Return the id of the common ancestor of two commits. Raise UsageError if they have none."""
         found = _git(self.root, ("merge-base", one.id, other.id))
         if found.returncode:
             raise UsageError(f"{one.short} and {other.short} have no common ancestor in {self.root}", hint=_FETCH)
         return found.stdout.decode().strip()
 
     def _fill_submodules(self, folder: Path, variables: Mapping[str, str]) -> None:
-        """From those of the checkout, which needs neither network nor credentials; else from their servers."""
+        """Populate a worktree's submodules from the user's checkout, or else from their remotes.
+
+        Using the checkout needs neither network access nor credentials.
+        """
         if not (folder / ".gitmodules").is_file():
             return
         for row in self._ask("-C", str(folder), "ls-files", "--stage", "-z").split("\0"):
@@ -118,10 +133,10 @@ class SourceRepository:
                     self._ask("-C", str(folder), *update, variables=variables)
 
     def _cloned(self, commit: str, folder: Path, variables: Mapping[str, str]) -> bool:
-        """Whether this checkout had the commit, which is then in ``folder``."""
+        """Clone this checkout into ``folder`` at a commit, and return whether that succeeded."""
         if not (self.root / ".git").exists():
             return False
-        # Large files and submodules of its own are looked for at the origin.
+        # Large files and nested submodules are fetched from the origin.
         origin = os.fsdecode(_git(self.root, ("config", "remote.origin.url")).stdout).strip() or str(self.root)
         steps = (
             ("clone", "--quiet", "--shared", "--no-checkout", "--origin=origin", str(self.root), "."),
@@ -134,10 +149,12 @@ class SourceRepository:
         return True
 
     def _log(self, *which: str, paths: Sequence[Path] = ()) -> list[Commit]:
+        """Run ``git log`` with the arguments, optionally limited to paths, and parse the commits."""
         form = ("-z", "--no-show-signature", "--encoding=UTF-8", "--format=%H%n%P%n%aN%n%s%n%b")
         return [_commit(text) for text in self._ask("log", *form, *which, "--", *map(str, paths)).split("\0")[:-1]]
 
     def _ask(self, *arguments: str, variables: Mapping[str, str] | None = None) -> str:
+        """Run git in the repository and return its standard output. Raise CannotRun if git fails."""
         found = _git(self.root, arguments, variables)
         if found.returncode:
             raise CannotRun(
@@ -148,6 +165,7 @@ class SourceRepository:
 
 
 def _commit(text: str) -> Commit:
+    """Parse one ``git log`` record, which holds the id, parents, author, subject and body on separate lines."""
     name, parents, author, subject, body = text.split("\n", 4)
     reverts = _REVERTS.search(body)
     return Commit(
@@ -162,6 +180,10 @@ def _commit(text: str) -> Commit:
 def _git(
     folder: Path, arguments: Sequence[str], variables: Mapping[str, str] | None = None
 ) -> subprocess.CompletedProcess[bytes]:
+    """Run git in a directory, with hooks and prompts disabled, and return the completed process.
+
+    Raises CannotRun if git is not installed or times out, but not for a non-zero exit code.
+    """
     inherited = {name: value for name, value in os.environ.items() if name not in _OF_ANOTHER_COMMAND}
     command = ["-c", f"core.hooksPath={os.devnull}", "--literal-pathspecs", *arguments]
     try:
@@ -171,4 +193,5 @@ def _git(
 
 
 def _complaint(ended: subprocess.CompletedProcess[bytes]) -> str:
+    """Return git's error output as one line without passwords, or its exit code if there was no output."""
     return one_line(without_password(ended.stderr.decode(errors="replace"))) or f"git exited with code {ended.returncode}"

@@ -1,4 +1,4 @@
-"""What a search and a comparison came to, as the documents ``bisect.json`` and ``compare.json``: schema 1. Pure."""
+"""The contents of the result files ``bisect.json`` and ``compare.json``, in schema version 1."""
 
 from __future__ import annotations
 
@@ -16,7 +16,10 @@ from meshkit_chaos.slo.codec import convert
 
 
 class TriedCommit(Struct, frozen=True, kw_only=True):
-    """``position``: in the range, where the good commit is 0. ``after``: it contains every suspect."""
+    """A commit that a bisect search tried, with the results of its runs.
+
+    ``position`` is its index in the range, where the good commit is 0. ``after`` is true if it contains every suspect.
+    """
 
     commit: Commit
     position: int
@@ -26,9 +29,11 @@ class TriedCommit(Struct, frozen=True, kw_only=True):
 
 
 class BisectResult(Struct, frozen=True, kw_only=True, tag_field="document", tag="bisect"):
-    """``suspects``: the culprit, or the commits that remain; ``certainty``: of ``sentence``. ``steps``: who made it worse, too.
+    """The result of a bisect search.
 
-    ``tried``: commits that were run, or could not be, oldest first. ``command``: how to see it again.
+    ``suspects`` holds the culprit or the remaining candidates, and ``certainty`` is the certainty of ``sentence``. ``steps``
+    holds other commits that also made the scenario worse. ``tried`` lists the commits that were run or could not be run, oldest
+    first. ``command`` reproduces the failure.
     """
 
     schema: Literal[1] = 1
@@ -53,11 +58,16 @@ class BisectResult(Struct, frozen=True, kw_only=True, tag_field="document", tag=
 
     @property
     def answered(self) -> bool:
+        """Whether the search reached a conclusion, rather than being unfinished or unable to reproduce the failure."""
         return self.outcome not in ("unfinished", "not-reproduced")
 
 
 class CompareResult(Struct, frozen=True, kw_only=True, tag_field="document", tag="compare"):
-    """``verdict``: ``fail`` if the head is slower or fails more, ``inconclusive`` if something could not be told."""
+    """The result of comparing a head commit with a base commit.
+
+    ``verdict`` is ``fail`` if the head is slower or fails more often, and ``inconclusive`` if something could not be
+    determined.
+    """
 
     schema: Literal[1] = 1
     base: Commit
@@ -69,7 +79,7 @@ class CompareResult(Struct, frozen=True, kw_only=True, tag_field="document", tag
 
 
 def read_result(data: bytes, *, path: str) -> BisectResult | CompareResult:
-    """Raises UsageError for anything else."""
+    """Parse the content of ``bisect.json`` or ``compare.json``. Raise UsageError for anything else."""
     try:
         result: BisectResult | CompareResult = convert(msgspec.json.decode(data), BisectResult | CompareResult)
     except (msgspec.MsgspecError, ValueError, RecursionError) as error:

@@ -1,7 +1,8 @@
-"""What the trials so far show, and which run to make next. Pure.
+"""The bisect algorithm, which determines what the trials so far show and which run to make next.
 
-A search has no state but its trials and builds, so any process on any machine can go on with it. It sees the bad build fail,
-narrows the range down, confirms the answer on the commit and its parents, and looks for a second step on both sides of it.
+A search has no state other than its trials and builds, so any process on any machine can continue it. It reproduces the failure
+on the bad build, narrows the range, confirms the culprit by running it and its parents, and then checks both sides of the
+culprit for a second regression.
 """
 
 from __future__ import annotations
@@ -22,22 +23,32 @@ from meshkit_chaos.slo import Duration
 SearchOutcome = Literal["found", "one-of", "good-fails-too", "same-build", "not-reproduced", "unfinished"]
 
 PATIENCE: Final = 30
-"""Passes of the bad build after which it is given up. A failure in one run of five hides that long once in 800 searches."""
+"""The number of passes of the bad build after which the search gives up.
+
+A failure that occurs in one run out of five stays hidden that long in one of 800 searches.
+"""
 _UNDECIDED_RUNS: Final = 4
-"""A commit is left out after so many runs without a verdict."""
+"""The number of runs without a verdict after which a commit is skipped."""
 _CAUTION: Final = 3
-"""The model's odds are divided by this before they are stated: it is right on average, and rare failures are its worst case."""
+"""The divisor applied to the model's odds before they are reported.
+
+The model is right on average, but rare failures are its worst case.
+"""
 _CONFIRMING_RUNS: Final = 2
 _SECOND_STEP_RUNS: Final = 40
 _WORTH_FOLLOWING: Final = 0.15
-"""A second step is looked for while it is this likely. Before any run it has 10 %."""
+"""The search for a second regression continues while its probability exceeds this value. Its prior is 10 %."""
 _RUNS_OF_A_BUILD: Final = 4
-"""About so many runs share the cost of a build."""
+"""The approximate number of runs that share the cost of one build."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SearchSettings:
-    """``aims``: where it is known to have failed. ``window``: where else to strike. No ``objective``: the first that fails."""
+    """The settings of a bisect search.
+
+    ``aims`` holds the injection points that are known to fail, and ``window`` is the injection window for trying others. If
+    ``objective`` is empty, the first objective that fails is used.
+    """
 
     certainty: float = 0.95
     objective: str = ""
@@ -47,13 +58,15 @@ class SearchSettings:
 
 
 class NextRun(NamedTuple):
+    """The run that a bisect search needs next: the commit's position, the injection point and the purpose."""
+
     commit: int
     aim: StrikeAim
     purpose: TrialPurpose
 
 
 class Suspects(NamedTuple):
-    """One commit, or several that no run can tell apart, and the stated certainty that it is among them."""
+    """One commit, or several indistinguishable ones, with the reported certainty that they include the culprit."""
 
     commits: CommitSet
     certainty: float
@@ -61,9 +74,10 @@ class Suspects(NamedTuple):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SearchState:
-    """``next_run`` is None when the search is over. ``steps``: other commits that made it worse. ``aim``: where it fails.
+    """The current conclusion of a bisect search, and the run to make next.
 
-    ``likeliest``: who is ahead while there is no answer.
+    ``next_run`` is None when the search is over. ``steps`` holds other commits that made the scenario worse. ``aim`` is the
+    injection point at which it fails. ``likeliest`` holds the leading suspects while there is no conclusion.
     """
 
     outcome: SearchOutcome
@@ -75,12 +89,16 @@ class SearchState:
 
 
 def stated(chance: float) -> float:
-    """The certainty that people are told, for a chance of the model."""
+    """Convert a probability from the model into the more conservative certainty that is reported to users."""
     return chance / (chance + _CAUTION * max(0.0, 1 - chance))
 
 
 class CulpritSearch:
-    """``builds``: a digest for each commit that was built, None if it does not build. ``build_cost``: of a build, in runs."""
+    """A probabilistic bisect search, which derives the suspects and the next run from the trials so far.
+
+    ``builds`` maps each built commit to its digest, or to None if it does not build. ``build_cost`` is the cost of a build,
+    measured in runs.
+    """
 
     def __init__(
         self,
@@ -105,23 +123,28 @@ class CulpritSearch:
         self._usable = history.all & ~self.unbuilt & ~self.undecidable
         for commit, revert in self.taken_back.items():
             self._usable &= ~history.descendants[commit] | history.descendants[revert]
-        # An old branch may fail for lack of a fix that the good commit has. It is run once its merge is known to be to blame.
+        # An old branch may fail because it lacks a fix from the good commit, so it runs only once its merge is the suspect.
         if behind := self._usable & history.behind:
             self._usable &= ~behind
             self._usable |= behind & self._certain_suspects()
 
     def decides(self, trial: CommitTrial) -> bool:
-        """Whether a run is evidence. Until it is known which objective fails, a pass has to be one of them all."""
+        """Return whether a trial counts as evidence, because it has a result for the objective being searched.
+
+        Until the failing objective is known, a trial counts only if it has results for all objectives.
+        """
         return self.objective in trial.results if self.objective else bool(trial.results) and not trial.problem
 
     def state(self) -> SearchState:
+        """Return the search's current conclusion and the run to make next."""
         state = self._state()
         if state.next_run is None or not self.trials or not self._doubtful(self.trials[-1]):
             return state
-        # Is it the commit or the machine that gives no verdict? A run of the bad build tells.
+        # Run the bad build to find out whether the commit or the machine caused the missing verdict.
         return replace(state, next_run=state.next_run._replace(commit=self.history.bad))
 
     def _state(self) -> SearchState:
+        """Derive the outcome, the suspects and the next run from the trials, by the current phase of the search."""
         if self._same_bytes(GOOD, self.history.bad):
             return SearchState(outcome="same-build")
         observed = self._observed(self._usable)
@@ -141,12 +164,13 @@ class CulpritSearch:
         return SearchState(outcome=outcome, next_run=run, suspects=leader, steps=steps, aim=aim)
 
     def around(self, suspects: CommitSet) -> tuple[list[int], int]:
-        """The nearest commits that can be run: without the suspects, and with them."""
+        """Return the nearest runnable commits that lack the suspects, and the nearest one that contains them."""
         ancestors = self.history.ancestors
         before = [(ancestors[one] & self._usable).bit_length() - 1 for one in self.history.parents[next(positions(suspects))]]
         return before, next(positions(self.history.descendants[suspects.bit_length() - 1] & self._usable))
 
     def _certain_suspects(self) -> CommitSet:
+        """Return the leading suspects if they have reached the required certainty, and otherwise the empty set."""
         observed, suspects = self._observed(self._usable), self._suspects(self.history.all)
         if not observed or not suspects:
             return 0
@@ -154,32 +178,43 @@ class CulpritSearch:
         return leader.commits if leader.certainty >= self.settings.certainty else 0
 
     def _undecidable(self) -> Iterator[int]:
-        """Commits that never had a verdict, though the runs right before theirs had: so it was not a busy machine."""
+        """Yield the commits that repeatedly had no verdict although the runs just before had one.
+
+        The preceding verdicts rule out a busy machine as the cause.
+        """
         alone = Counter(
             trial.commit for earlier, trial in pairwise(self.trials) if self.decides(earlier) and self._doubtful(trial)
         )
         return (self.history.position[name] for name, runs in alone.items() if runs >= _UNDECIDED_RUNS)
 
     def _doubtful(self, trial: CommitTrial) -> bool:
+        """Return whether a trial's commit has no conclusive run yet and is neither the good nor the bad commit."""
         commit = self.history.position[trial.commit]
         return not self._runs[commit] and commit not in (GOOD, self.history.bad)
 
     def _taken_back(self) -> Iterator[tuple[int, int]]:
-        """Commits with which it failed and that were reverted. Failures up to the revert say nothing of the bad build."""
+        """Yield each commit that introduced a failure and was later reverted, together with its revert.
+
+        Failures before the revert reveal nothing about the bad build.
+        """
         for commit, revert in self.history.reverted_by.items():
             if self._failing & self.history.ancestors[commit] == 1 << commit:
                 yield commit, revert
 
     def _same_bytes(self, one: int, other: int) -> bool:
+        """Return whether two commits were both built and produced identical binaries."""
         return self.builds.get(one) is not None and self.builds[one] == self.builds.get(other)
 
     def _suspects(self, among: CommitSet) -> CommitSet:
-        """A commit that builds to the same bytes as its parent changed nothing."""
+        """Return the commits without the good commit and without any that build to the same bytes as a parent."""
         idle = [one for one in self.builds if any(self._same_bytes(one, parent) for parent in self.history.parents[one])]
         return among & ~set_of([GOOD, *idle])
 
     def _observed(self, commits: CommitSet) -> Observed:
-        """The runs of these commits. Passes at a moment at which nothing ever failed prove nothing, and are left out."""
+        """Tally the passed and failed runs of these commits by series.
+
+        Series in which nothing ever failed are omitted, because their passes prove nothing.
+        """
         telling = {(trial.machine, trial.aim) for trial in self._failures}
         found: dict[SeriesKey, dict[int, tuple[list[RunTally], list[RunTally]]]] = defaultdict(dict)
         for trial in self.decided:
@@ -193,7 +228,11 @@ class CulpritSearch:
         }
 
     def _reproducing(self) -> NextRun | None:
-        """The bad build once at each known aim; until it fails here, again at those and at new moments in turn."""
+        """Return the next run of the bad build that tries to reproduce the failure, or None if no more are due.
+
+        Each known injection point is tried once. Then, until the failure occurs on this machine, new offsets alternate with the
+        known ones.
+        """
         machine = self.settings.machine
         tried = sum(trial.machine == machine and trial.purpose == "reproduce" for trial in self.decided)
         elsewhere = (trial.aim for trial in self._failures if trial.machine != machine)
@@ -207,7 +246,7 @@ class CulpritSearch:
         return NextRun(self.history.bad, known[turn % len(known)] if again else fresh, "reproduce")
 
     def _searching(self, belief: Belief) -> NextRun | None:
-        """The commit and the aim that tell most for their time. None if nothing fails on this machine."""
+        """Return the run with the most expected information for its cost, or None if nothing fails on this machine."""
         here = [series for series in belief.steady if series.machine == self.settings.machine]
         if (run := self._reproducing()) is not None or not here:
             return run
@@ -223,6 +262,7 @@ class CulpritSearch:
         return NextRun(commit, aim, "search")
 
     def _leader(self, belief: Belief) -> Suspects:
+        """Return the most probable group of commits that runs cannot distinguish, with its reported certainty."""
         alike: dict[CommitSet, list[int]] = defaultdict(list)
         chances = belief.chances()
         for commit in chances:
@@ -231,7 +271,7 @@ class CulpritSearch:
         return Suspects(set_of(best), stated(chance))
 
     def _remaining(self, belief: Belief) -> Suspects:
-        """The fewest commits that hold the culprit with the wanted certainty, if a commit did it at all."""
+        """Return the smallest set of commits that contains the culprit, if there is one, with the required certainty."""
         commits, chance = 0, 0.0
         for group, each in sorted(belief.groups, key=lambda pair: -pair[1]):
             commits, chance = commits | group.commits, chance + each * group.commits.bit_count()
@@ -240,7 +280,11 @@ class CulpritSearch:
         return Suspects(commits, stated(chance))
 
     def _confirming(self, leader: Suspects, aim: StrikeAim) -> NextRun | None:
-        """Nobody is named whose commit was not seen to fail. The ends are run, too: a second step shows only beside them."""
+        """Return the next run needed to confirm the leading suspects, or None if they are confirmed.
+
+        A commit is never blamed unless it was seen to fail. The good and the bad commit are also run, because a second
+        regression shows only in comparison with them.
+        """
         before, culprit = self.around(leader.commits)
         if not self._failing >> culprit & 1:
             return NextRun(culprit, aim, "confirm")
@@ -248,7 +292,10 @@ class CulpritSearch:
         return next((NextRun(commit, aim, "confirm") for commit in wanted if self._runs[commit] < _CONFIRMING_RUNS), None)
 
     def _second_steps(self, leader: Suspects, aim: StrikeAim) -> tuple[tuple[Suspects, ...], NextRun | None]:
-        """Search the commits without the culprit, and those with it, as long as their runs seem to differ among themselves."""
+        """Search before and after the culprit for other commits that made runs worse.
+
+        Return the commits found, and the next run as long as the runs on one side appear to differ among themselves.
+        """
         after = self.history.descendants[next(positions(leader.commits))]
         may_run = sum(trial.purpose == "second step" for trial in self.trials) < _SECOND_STEP_RUNS
         steps, run = [], None
@@ -268,7 +315,7 @@ class CulpritSearch:
         return tuple(steps), run
 
     def _halving(self, belief: Belief, side: CommitSet) -> int:
-        """The commit of which it is least clear whether it has the change."""
+        """Return the runnable commit in ``side`` for which it is least certain whether it contains the change."""
         half = (1 - belief.nobody) / 2
         return min(
             positions(side & self._usable),

@@ -1,6 +1,6 @@
-"""Removes the worktrees of a search and ends its builds. As a process, it does so when the search ends, however that is.
+"""The cleanup process that kills a search's builds and removes its worktrees, however the search ends.
 
-It waits for the end of its standard input, which comes after ``kill -9``, too.
+It waits for the end of its standard input, which also arrives after the parent is killed with ``kill -9``.
 """
 
 from __future__ import annotations
@@ -14,9 +14,13 @@ from meshkit_chaos.environments.processes import kill_all
 
 
 def remove_worktree(worktree: Path, records: Path) -> None:
-    """Not by ``git worktree remove``, which refuses one that is half made, nor by ``prune``, which takes the user's, too."""
+    """Delete a worktree and git's metadata about it.
+
+    ``git worktree remove`` is not used because it rejects a partly created worktree, and ``git worktree prune`` would also
+    affect the user's worktrees.
+    """
     shutil.rmtree(worktree, ignore_errors=True)
-    if worktree.exists():  # some compilers leave folders that may not be written to
+    if worktree.exists():  # some compilers leave read-only directories
         for folder in worktree.rglob("*"):
             if folder.is_dir() and not folder.is_symlink():
                 with contextlib.suppress(OSError):
@@ -27,7 +31,10 @@ def remove_worktree(worktree: Path, records: Path) -> None:
 
 
 def sweep(scratch: Path, records: Path) -> None:
-    """The name of ``scratch`` is the marker of the builds, and the name of each worktree in it begins with it."""
+    """Kill the build processes of a search, and delete its scratch directory with all worktrees in it.
+
+    The name of ``scratch`` is both the marker of those processes and the prefix of each worktree's name.
+    """
     kill_all(scratch.name, within_s=10)
     remove_worktree(scratch, records)
 

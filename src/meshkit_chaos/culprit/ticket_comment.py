@@ -1,7 +1,7 @@
-"""The answer of a search as a comment on the open ticket of its failure.
+"""Posts the result of a bisect search as a comment on the open ticket for the failure.
 
-It opens, reopens and closes nothing. The comment bears a key made of the answer, and is not written where that key stands
-already: twice is once. It does not go through the outbox, where it would count as news of the failure itself.
+It never opens, reopens or closes a ticket. Posting is idempotent: the comment carries a key derived from the result, and is
+skipped if the ticket already has that key. It bypasses the outbox, where it would count as an update on the failure itself.
 """
 
 from __future__ import annotations
@@ -22,20 +22,24 @@ from meshkit_chaos.deliver.tracking import Tracker
 
 
 def reports_of(result: BisectResult, deliveries: Sequence[Delivery], *, channel: str) -> list[Action]:
-    """The first message of each open thread of a channel that is about this failure."""
+    """Return the first notification of each open thread in a channel that is about the bisected failure."""
     return [
         thread.now[0].action for thread in threads(deliveries, channel).values() if thread.open and _is_about(thread, result)
     ]
 
 
 def _is_about(thread: Thread, result: BisectResult) -> bool:
+    """Return whether a notification thread matches a search's scenario, environment class, branch and objective."""
     causes = thread.scopes.get((result.scenario, result.environment_class), ())
     same_branch = not result.branch or thread.said_branch in ("", result.branch)
     return same_branch and any(cause.kind == "missed" and result.objective in ("", cause.objective) for cause in causes)
 
 
 def comment_on_ticket(tracker: Tracker, report: Action, result: BisectResult, *, link: str) -> Iterator[tuple[str, str]]:
-    """What was done, and the address of the ticket; nothing if a person has closed it. Raises TrackerStopped."""
+    """Post a bisect result on the failure's open ticket, at most once, and yield the action and the URL.
+
+    Nothing is yielded if the ticket has been closed. Raises TrackerStopped.
+    """
     key = digest(report.key, result.scenario, result.outcome, result.suspects, result.steps)
     action = structs.replace(report, key=f"bisect:{key}", message=_message(result, cause=report.message.cause, link=link))
     ticket = min((one for one in tracker.marked(ticket_key(report)) if one.open), key=lambda one: one.order, default=None)
@@ -49,6 +53,7 @@ def comment_on_ticket(tracker: Tracker, report: Action, result: BisectResult, *,
 
 
 def _message(result: BisectResult, *, cause: str, link: str) -> Message:
+    """Build the notification message that presents a bisect result on a ticket."""
     notes = Section(heading="Notes", points=tuple(Point(text=note) for note in result.notes))
     return Message(
         title=result.sentence,

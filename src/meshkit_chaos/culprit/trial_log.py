@@ -1,7 +1,7 @@
-"""The trials of one search on disk, and their exchange with other machines.
+"""Stores the trials of one bisect search on disk, and synchronizes them with other machines.
 
-Each trial is a file that is written once, whole or not at all. So a search can be killed at any instant, and several machines
-can add to a folder, a bucket or a git branch in any order. Trials of another question lie under another name and never mix.
+Each trial is a file that is written once, atomically. A search can therefore be killed at any time, and several machines can
+add to a directory, a bucket or a git branch in any order. Trials of different searches have different prefixes and never mix.
 """
 
 from __future__ import annotations
@@ -19,7 +19,11 @@ from meshkit_chaos.slo.codec import decode, encode
 
 
 class TrialLog:
-    """``question``: all that decides what a run of a commit shows. ``commits``: trials of any other are left aside."""
+    """The stored trials of one bisect search.
+
+    ``question`` holds everything that determines what a run of a commit shows, and identifies the search. Trials of commits
+    that are not in ``commits`` are ignored.
+    """
 
     def __init__(self, folder: Path, *, question: object, commits: Container[str]) -> None:
         self._store, self._commits = FolderStore(folder), commits
@@ -28,14 +32,18 @@ class TrialLog:
 
     @property
     def trials(self) -> list[CommitTrial]:
-        """Oldest first."""
+        """The trials of the commits in the search, oldest first."""
         return [trial for _, trial in sorted(self._trials.items()) if trial.commit in self._commits]
 
     def add(self, trial: CommitTrial) -> None:
+        """Save a trial to disk."""
         self._keep(f"{self._prefix}{trial.id}.json", trial)
 
     def exchange(self, shared: FileStore) -> None:
-        """Afterwards both have all trials. Raises HistoryProblem, JournalDamaged."""
+        """Copy trials in both directions, so that this store and the shared store both have all of them.
+
+        Raises HistoryProblem or JournalDamaged.
+        """
         theirs = self._names(shared)
         for name in theirs - self._trials.keys():
             self._keep(name, _read(shared, name))
@@ -43,14 +51,17 @@ class TrialLog:
             shared.add({name: encode(self._trials[name]) for name in ours})
 
     def _keep(self, name: str, trial: CommitTrial) -> None:
+        """Write a trial to the local directory under this name, and keep it in memory."""
         self._store.add({name: encode(trial)})
         self._trials[name] = trial
 
     def _names(self, store: FileStore) -> set[str]:
+        """Return the names of the files in a store that belong to this search."""
         return {name for name in store.names() if name.startswith(self._prefix)}
 
 
 def _read(store: FileStore, name: str) -> CommitTrial:
+    """Load a trial from a file in a store. Raise JournalDamaged if the file is invalid."""
     try:
         return decode(store.read(name), CommitTrial)
     except (msgspec.MsgspecError, ValueError) as error:

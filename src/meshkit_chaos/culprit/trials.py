@@ -1,4 +1,4 @@
-"""A trial is one run of one commit, cut down to what a search or a comparison needs of it. Pure."""
+"""Trials: single runs of a commit, reduced to the data that a bisect search or a comparison needs."""
 
 from __future__ import annotations
 
@@ -11,18 +11,21 @@ from meshkit_chaos.judge.verdict import Measurement, Verdict, VerdictName
 
 TrialPurpose = Literal["reproduce", "search", "confirm", "second step", "compare"]
 _NARROW: Final = 1 / 3
-"""An interval that is wider than this share of the limit has gaps in its samples, and may hide a failure."""
+"""An interval wider than this share of the limit has gaps in its samples, and may hide a failure."""
 
 
 class StrikeAim(Struct, frozen=True, kw_only=True):
-    """What makes a run strike as another one did: its seed, and the moment in ns after the baseline."""
+    """The values that reproduce a run's injection: its seed, and its offset after the baseline in nanoseconds."""
 
     seed: int
     moment: int = 0
 
 
 class ObjectiveResult(Struct, frozen=True, kw_only=True):
-    """Whether an objective was missed, and its time in ns. ``hi`` None: more than ``lo``; both None: not timed."""
+    """Whether an objective failed in one run, and its measured time in nanoseconds.
+
+    ``hi`` is None if the time is only known to exceed ``lo``. Both are None if no time was measured.
+    """
 
     failed: bool
     lo: int | None = None
@@ -31,13 +34,17 @@ class ObjectiveResult(Struct, frozen=True, kw_only=True):
 
     @property
     def verdict(self) -> VerdictName:
+        """The objective's verdict, which is inconclusive if it did not fail but its upper bound exceeds the limit."""
         if self.failed:
             return "fail"
         return "inconclusive" if self.hi and self.limit and self.hi > self.limit else "pass"
 
 
 class CommitTrial(Struct, frozen=True, kw_only=True):
-    """``results`` has only the objectives that the run decided; ``problem`` says why others are missing."""
+    """One run of one commit in a bisect search or a comparison.
+
+    ``results`` holds only the objectives that the run decided, and ``problem`` explains why any others are missing.
+    """
 
     id: str
     commit: str
@@ -50,7 +57,11 @@ class CommitTrial(Struct, frozen=True, kw_only=True):
 
 
 def results_of(verdict: Verdict) -> dict[str, ObjectiveResult]:
-    """A run without a verdict is evidence neither for a commit nor against it, unless its time was just too close to call."""
+    """Return the results of the objectives that passed or failed in a run, by name.
+
+    An inconclusive objective is not evidence for or against a commit. It is included only if the run was otherwise sound and
+    its time was too close to the limit to decide.
+    """
     judged = [finding for finding in verdict.findings if not finding.informational]
     sound = all(finding.verdict == "pass" for finding in judged if finding.about != "objective")
     times = {finding.id: finding.measured for finding in judged if finding.about == "objective"}
@@ -62,6 +73,7 @@ def results_of(verdict: Verdict) -> dict[str, ObjectiveResult]:
 
 
 def _at_the_limit(time: Measurement | None) -> bool:
+    """Return whether a measured time is a narrow interval that contains its limit."""
     return time is not None and time.hi is not None and time.lo <= time.limit < time.hi <= time.lo + time.limit * _NARROW
 
 
@@ -70,13 +82,16 @@ def _result(time: Measurement | None, *, failed: bool) -> ObjectiveResult:
 
 
 def problem_of(verdict: Verdict) -> str:
-    """Why a run left something undecided. What went wrong around the objectives explains more than they do."""
+    """Return the reason why a run left something undecided, or an empty string if it did not.
+
+    Findings that are not about objectives take precedence, because they explain more.
+    """
     undecided = [one for one in verdict.findings if one.verdict not in ("pass", "fail") and not one.informational]
     return min(undecided, key=lambda one: one.about == "objective").sentence if undecided else ""
 
 
 def held_to(trial: CommitTrial, limit: int) -> CommitTrial:
-    """The trial as if every time had had this limit, in ns."""
+    """Return the trial as if every timed objective had this limit, in nanoseconds."""
     results = {
         name: one if one.lo is None else structs.replace(one, failed=one.hi is None or one.lo > limit, limit=limit)
         for name, one in trial.results.items()

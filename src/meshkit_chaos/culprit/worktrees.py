@@ -1,7 +1,7 @@
-"""Clean worktrees that do not outlive their command, and the lock on its folder of results.
+"""Temporary git worktrees that never outlive their command, and the lock on the command's results directory.
 
-They lie outside the user's checkout, because build tools look for settings in the folders above them. A sweeper process removes
-them when the command dies; if that dies, too, the next command for the same results does.
+The worktrees are outside the user's checkout, because build tools search parent directories for settings. A cleanup process
+removes them if the command dies. If that process also dies, the next command for the same results directory removes them.
 """
 
 from __future__ import annotations
@@ -33,19 +33,22 @@ _BETWEEN_LOOKS_S: Final = 0.05
 
 @dataclass(frozen=True, slots=True)
 class Worktrees:
-    """``scratch``: the folder that they are made in."""
+    """A factory for temporary git worktrees of a repository, which are created in the directory ``scratch``."""
 
     repository: SourceRepository
     scratch: Path
 
     @property
     def marked(self) -> dict[str, str]:
-        """The variable by which the sweeper finds whatever runs in them."""
+        """The environment variable by which the cleanup process finds the processes that run in these worktrees."""
         return {MARKER_VARIABLE: self.scratch.name}
 
     @contextmanager
     def of(self, commit: Commit, *, purpose: str) -> Iterator[Path]:
-        """Those of one purpose all have the same path, so that the same source can build to the same bytes."""
+        """Check out a commit into a temporary worktree, yield its path, and remove the worktree afterwards.
+
+        All worktrees with the same purpose have the same path, so that identical sources can build to identical bytes.
+        """
         folder = self.scratch / f"{self.scratch.name}-{purpose}"
         try:
             self.repository.check_out(commit, folder, variables=self.marked)
@@ -56,15 +59,18 @@ class Worktrees:
 
 @contextmanager
 def worktrees_for(out: Path, repository: SourceRepository) -> Iterator[Worktrees]:
-    """Hold a folder of results. Raises EnvironmentBusy if another command does."""
+    """Lock the results directory ``out``, start the cleanup process, and yield a factory for worktrees.
+
+    Raises EnvironmentBusy if another command holds the lock.
+    """
     name = f"chaos-{hashlib.sha256(os.fsencode(out.resolve())).hexdigest()[:16]}"
     scratch = platformdirs.user_cache_path("meshkit-chaos") / "worktrees" / name
     records = repository.worktree_records()
     with _locked(out) as lock:
-        if not any(out.iterdir()):  # binaries will lie here, and `git add .` must not take them
+        if not any(out.iterdir()):  # keep the cached binaries out of `git add .`
             (out / ".gitignore").write_text("*\n", encoding="utf-8")
         sweeper_main.sweep(scratch, records)
-        # The sweeper holds the lock, too: nobody begins anew while it is still removing things.
+        # The cleanup process also holds the lock, so that no new command starts while it is still removing files.
         with subprocess.Popen(
             [sys.executable, "-P", "-m", sweeper_main.__name__, str(scratch), str(records)],
             stdin=subprocess.PIPE,
@@ -77,7 +83,10 @@ def worktrees_for(out: Path, repository: SourceRepository) -> Iterator[Worktrees
 
 @contextmanager
 def _locked(folder: Path) -> Iterator[int]:
-    """The lock is on the folder itself, so there is no file that could be left behind."""
+    """Lock a directory and yield its descriptor. Raise EnvironmentBusy if it stays locked for several seconds.
+
+    The lock is on the directory itself, so no lock file can be left behind.
+    """
     make_folders(folder)
     descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
     try:

@@ -1,8 +1,10 @@
-"""The pages as files that need no server: on a disk, on GitHub Pages or as an artifact of CI.
+"""Exports the dashboard as static files, for a local disk, GitHub Pages or a CI artifact.
 
-Writes into a folder that is new, empty or an earlier export, and deletes pages that are not in the history any more. Each file
-is replaced at once, so nobody reads half a page. Raises UsageError for a folder that has other files, that another export is
-writing, that cannot be written, or that has links to folders: nothing is written outside of it.
+The target directory must be new, empty or an earlier export. Pages that are no longer in the history are deleted. Each file is
+replaced atomically, so readers never see a partial page.
+
+Raises UsageError if the directory contains other files, is being written by another export, is not writable, or contains
+symbolic links to directories. Nothing is written outside the directory.
 """
 
 from __future__ import annotations
@@ -26,7 +28,7 @@ EVIDENCE_FOLDER: Final = "evidence/"
 
 MARK: Final = ".meshkit-chaos-dashboard"
 NEW: Final = ".meshkit-chaos-new"
-"""The name of a file until it is complete."""
+"""The name that a file has until it is completely written."""
 
 
 def export(
@@ -37,9 +39,10 @@ def export(
     drawn: int | None = None,
     more: Iterable[tuple[str, str | bytes]] = (),
 ) -> int:
-    """Write every page, and ``more`` files by their paths. Returns how many files that is.
+    """Write every page and the ``extra_files`` into a directory, and return the number of files written.
 
-    ``progress`` is called with the number of files written so far; ``drawn``: as for ``Site.every``.
+    ``progress`` is called with the number of files written so far. ``max_charts`` is the number of newest runs that get charts,
+    or None for all runs.
     """
     _refuse_others(folder)
     _make(folder, below=folder)
@@ -59,9 +62,10 @@ def export(
 
 @contextmanager
 def _alone(folder: Path) -> Iterator[None]:
-    """Lock the folder while writing: two exports would delete each other's pages. The lock ends with the process.
+    """Lock the directory during an export, because two exports would delete each other's pages.
 
-    The lock is on the mark file, as network file systems lock only what is open for writing.
+    The lock is released when the process exits. It is held on the marker file, because network file systems lock only files
+    that are open for writing.
     """
     mark = folder / MARK
     with _refusing(mark):
@@ -78,6 +82,7 @@ def _alone(folder: Path) -> Iterator[None]:
 
 
 def _lock(descriptor: int, folder: Path) -> None:
+    """Take an exclusive lock without waiting. Raise UsageError if another export holds it."""
     try:
         fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError:
@@ -87,6 +92,7 @@ def _lock(descriptor: int, folder: Path) -> None:
 
 
 def _make(place: Path, *, below: Path) -> None:
+    """Create a directory and its parents. Raise UsageError if the path below ``root`` contains a symbolic link."""
     for one in (place, *place.parents):
         if one == below:
             break
@@ -99,7 +105,7 @@ def _make(place: Path, *, below: Path) -> None:
 
 
 def _put(file: Path, text: str | bytes) -> None:
-    """Write a new file and move it into place. A link of that name is replaced, not followed."""
+    """Write a temporary file and rename it into place. A symbolic link at that path is replaced, not followed."""
     new = file.with_name(NEW)
     with _refusing(file):
         new.unlink(missing_ok=True)
@@ -113,6 +119,7 @@ def _put(file: Path, text: str | bytes) -> None:
 
 @contextmanager
 def _refusing(place: Path) -> Iterator[None]:
+    """Convert an OSError in the context into a UsageError which reports that ``path`` cannot be written."""
     try:
         yield
     except OSError as error:
@@ -121,6 +128,7 @@ def _refusing(place: Path) -> Iterator[None]:
 
 
 def _refuse_others(folder: Path) -> None:
+    """Raise UsageError if the directory is neither empty nor an earlier export."""
     if folder.is_dir() and any(folder.iterdir()) and not (folder / MARK).is_file():
         raise UsageError(
             f"{folder} contains files that are not from a dashboard export", hint="choose a new directory, or an earlier export"
@@ -128,6 +136,7 @@ def _refuse_others(folder: Path) -> None:
 
 
 def _remove_others(folder: Path, written: set[Path]) -> None:
+    """Delete the pages, badges and evidence bundles that this export did not write."""
     bundles = (file for file in folder.rglob("*.tar.gz") if folder / "evidence" in file.parents)
     for old in [*folder.rglob("*.html"), *folder.rglob("*.svg"), *bundles]:
         if old not in written:
@@ -137,9 +146,9 @@ def _remove_others(folder: Path, written: set[Path]) -> None:
 def evidence_files(
     reader: OverviewReader, download: Callable[[str], Download | None], *, drawn: int
 ) -> Iterator[tuple[str, bytes]]:
-    """The evidence and logs of the newest runs, by their paths in the export. What was altered is left out.
+    """Yield the export path and content of the evidence and log archives of the newest runs.
 
-    ``drawn``: of how many runs, the same number as for the pages.
+    Altered files are skipped. ``max_runs`` should equal the number of runs that get charts.
     """
     left = drawn
     for invocation in reader.invocations():

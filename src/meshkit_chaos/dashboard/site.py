@@ -1,4 +1,6 @@
-"""All pages of the dashboard by their paths. The server asks for one page, the export for all of them.
+"""Maps paths to the dashboard's pages.
+
+The server renders one page at a time, and the export renders all of them.
 
 A page that does not exist is None, never an empty page.
 """
@@ -34,7 +36,7 @@ PAGES: Final[Mapping[str, Callable[[Sources, str, Mapping[str, str]], str | None
     paths.BINARIES: binaries_text,
     paths.SEARCH: search_text,
 }
-"""Pages that exist once, by path."""
+"""The renderers of the top-level pages, by path."""
 PAGES_BY_FOLDER: Final[Mapping[str, Callable[[Sources, str, str, Mapping[str, str]], str | None]]] = {
     "deliveries": deliveries_part_text,
     "grid": grid_part_text,
@@ -43,7 +45,10 @@ PAGES_BY_FOLDER: Final[Mapping[str, Callable[[Sources, str, str, Mapping[str, st
     "invocation": invocation_text,
     "run": run_text,
 }
-"""Pages that exist once for each scenario, run and so on, by folder. They also get the name of that thing."""
+"""The renderers of the pages that exist for each scenario, run and so on, by directory.
+
+Each also receives the name.
+"""
 NO_PARAMETERS: Final[Mapping[str, str]] = {}
 _PROBLEMS: Final = {
     400: ("Bad request", "the request is invalid"),
@@ -53,19 +58,22 @@ _PROBLEMS: Final = {
 
 
 class Site:
-    """The pages of one history."""
+    """The set of dashboard pages for one history, which can be rendered individually or all together."""
 
     def __init__(self, sources: Sources) -> None:
         self._sources = sources
 
     def page(self, path: str, parameters: Mapping[str, str] = NO_PARAMETERS) -> str | None:
-        """The page at a path; None where there is none. Raises HistoryProblem where the history cannot be read."""
+        """Render the page at a path as HTML, or return None if it does not exist.
+
+        Raises HistoryProblem if the history cannot be read.
+        """
         folder, _, file = path.rpartition("/")
         name, dot, kind = file.rpartition(".")
         if path == paths.LIVE and self._sources.in_progress is not None:
             return live_text(self._sources, path, self._sources.in_progress())
         thing = paths.unquoted(name)
-        if not dot or kind != "html" or "\0" in thing:  # no name holds one, and PostgreSQL takes none
+        if not dot or kind != "html" or "\0" in thing:  # no name has a NUL, and PostgreSQL rejects it
             return None
         if folder:
             one = PAGES_BY_FOLDER.get(folder)
@@ -74,16 +82,17 @@ class Site:
         return all_of_it(self._sources, path, parameters) if all_of_it is not None else None
 
     def problem(self, here: str, status: int, error: str, hint: str) -> str:
-        """An error page, with links to the other pages. It does not read the history."""
+        """Render an error page for an HTTP status, with links to the other pages. This does not read the history."""
         title, meaning = _PROBLEMS[status]
         values = {"status": status, "meaning": meaning, "error": error, "hint": hint}
         return self._sources.page("problem.html.j2", here=here, title=title, **values)
 
     def every(self, *, drawn: int | None = None) -> Iterator[tuple[str, str]]:
-        """The path and the text of every page. Overviews come last, so an interrupted export has no dead links.
+        """Yield the path and HTML of every page. Overviews come last, so that an interrupted export has no dead links.
 
-        Runs imported meanwhile get their pages before the overviews that link to them. ``drawn``: how many of the newest runs
-        are drawn from their evidence, None for all; the pages of the others show what the index knows.
+        Runs that are imported in the meantime get their pages before the overviews that link to them. ``max_charts`` is the
+        number of newest runs that get charts from their evidence, or None for all. The pages of other runs show only data from
+        the index.
         """
         reader, written = self._sources.reader, set[str]()
         yield from self._invocations(written, drawn=drawn)
@@ -98,7 +107,7 @@ class Site:
         yield from overviews_last
 
     def _invocations(self, written: set[str], *, drawn: int | None) -> Iterator[tuple[str, str]]:
-        """The pages of invocations that are not in ``written`` yet, and of their runs."""
+        """Yield the path and HTML of each invocation not yet in ``written``, and of its runs, updating ``written``."""
         left = drawn
         for invocation in self._sources.reader.invocations():
             if invocation.invocation in written:
@@ -106,7 +115,7 @@ class Site:
             written.add(invocation.invocation)
             found = self._sources.reader.invocation(invocation.invocation)
             if found is None:
-                continue  # pruned meanwhile
+                continue  # pruned in the meantime
             yield from run_texts(self._sources, found, drawn=left is None or left > 0)
             path = paths.invocation(invocation.invocation)
             yield path, invocation_page_text(self._sources, path, found)
@@ -114,4 +123,5 @@ class Site:
             left = None if left is None else left - runs
 
     def _made(self, several: Iterable[str]) -> Iterator[tuple[str, str]]:
+        """Yield the path and HTML of each of these pages that exists."""
         return ((path, text) for path in several if (text := self.page(path)) is not None)

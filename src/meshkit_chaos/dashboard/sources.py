@@ -1,6 +1,6 @@
-"""What pages are made from: a history, its policy, the gate's files, deliveries, evidence, runs in progress.
+"""The data behind the dashboard: the history, policy, gate files, deliveries, evidence and runs in progress.
 
-Answers the questions that several pages ask, so that all pages agree. It only reads, and imports no page.
+Queries that several pages need are implemented here, so that all pages agree. This module only reads, and imports no page.
 """
 
 from __future__ import annotations
@@ -39,43 +39,47 @@ from meshkit_chaos.history.renaming import as_recorded
 from meshkit_chaos.slo import Duration
 
 _CLUSTER_GONE: Final = Duration.parse("14d")
-"""A cluster in which nothing ran for so long is no longer warned of."""
+"""The time without any runs after which a cluster no longer causes warnings."""
 GRID_COLUMNS: Final = 30
-"""Invocations on one page of the grid."""
+"""The number of invocations on one page of the grid."""
 RECENT_INVOCATIONS: Final = 60
-"""Newest invocations that overviews look at."""
+"""The number of newest invocations that overview pages read."""
 SEARCHED_INVOCATIONS: Final = 500
-"""Newest invocations that are searched for those of protected branches."""
+"""The number of newest invocations that are searched for invocations on protected branches."""
 RECENT_DELIVERIES: Final = 300
-"""Newest deliveries that pages other than their own look at."""
+"""The number of newest deliveries that pages other than the Deliveries page read."""
 DEFAULT_MAX_AGE: Final = Duration.parse("36h")
-"""Maximum age of a pass where the policy sets none."""
+"""The maximum age of a pass, unless the policy sets one."""
 
 OpenEvidence = Callable[[str], AbstractContextManager[Results | None]]
-"""Opens the results of an invocation as a context manager; None if they are not available."""
+"""A context manager factory that yields an invocation's results, or None if they are unavailable."""
 
 ReadLogs = Callable[[str], Logs | None]
-"""Reads the logs of an invocation's members; None if none are kept. Raises HistoryProblem for altered logs."""
+"""A function that loads an invocation's member logs, or None if there are none.
+
+Altered logs raise HistoryProblem.
+"""
 
 
 @contextmanager
 def no_evidence(invocation: str) -> Iterator[Results | None]:
-    """For pages that show only what the index knows."""
+    """Yield None instead of an invocation's evidence. This is the default for pages that use only the index."""
     del invocation
     yield None
 
 
 def no_logs(invocation: str) -> Logs | None:
-    """For pages without the logs of members."""
+    """Return None instead of an invocation's member logs. This is the default when no logs are available."""
     del invocation
     return None
 
 
 class DashboardSettings(Struct, frozen=True, kw_only=True):
-    """``project``: the name of what is tested. ``policy``: has the schedule, and what a release needs.
+    """The configuration of a dashboard.
 
-    ``compare``: a URL with ``{last}`` and ``{first}`` for two commits, such as a forge's page that compares them.
-    ``served``: there is a server that answers forms. ``files``: an export has the evidence beside its pages.
+    ``project`` is the name of the system under test. ``policy`` provides the schedule and the release requirements. ``compare``
+    is a URL template with ``{last}`` and ``{first}`` for two commits, such as a Git host's comparison page. ``served`` is true
+    if a server handles forms. ``files`` is true if an export includes the evidence next to its pages.
     """
 
     project: str
@@ -86,17 +90,18 @@ class DashboardSettings(Struct, frozen=True, kw_only=True):
 
 
 def no_deliveries(count: int) -> tuple[Delivery, ...]:
-    """For pages without an outbox."""
+    """Return no deliveries. This is the default when there is no notification outbox."""
     del count
     return ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GateFiles:
-    """What people keep beside a history, read again for each page: overrides, and the bytes of the gate's log (None: no log).
+    """Callbacks that load the gate's inputs and records, called again for each page.
 
-    ``decide``: decides as the command ``gate check`` does. ``forms``: tells which scenarios a branch has.
-    ``decisions``: those that are stored in the history, oldest first.
+    ``overrides`` loads the overrides, and ``log`` loads the bytes of the gate log, or None if there is no log. ``decide`` makes
+    the same decision as ``gate check``. ``forms`` reports which scenarios a branch has. ``decisions`` loads the decisions
+    stored in the history, oldest first.
     """
 
     overrides: Callable[[], Overrides] = Overrides
@@ -108,9 +113,10 @@ class GateFiles:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Sources:
-    """``in_progress``: the runs in progress; None if they are not followed. ``deliveries``: the newest ones, up to a count.
+    """The data sources from which dashboard pages are built, with the queries that several pages share.
 
-    ``gate``: how to get the gate's decision.
+    ``in_progress`` returns the runs in progress, or is None if they are not followed. ``deliveries`` returns the newest
+    deliveries, up to a count. ``gate`` provides the gate's decision.
     """
 
     reader: OverviewReader
@@ -124,13 +130,17 @@ class Sources:
     gate: GateDecider = field(default_factory=GateDecider)
 
     def page(self, template: str, *, here: str, title: str, **values: object) -> str:
+        """Render a template as an HTML page, adding the project name, the current time and the navigation."""
         made = minute(self.clock.wall_ns())
         more = () if self.in_progress is None else ((paths.LIVE, "Live"),)
         return page(template, here=here, title=title, project=self.settings.project, made=made, more=more, **values)
 
     @contextmanager
     def opened(self, invocation: str, *, wanted: bool = True) -> Iterator[tuple[Results | None, str]]:
-        """The results of an invocation, or the reason why they are not available."""
+        """Open an invocation's evidence, and yield its results, or None with the reason why they are unavailable.
+
+        If ``wanted`` is false, the evidence is not opened.
+        """
         if not wanted:
             yield None, "this export includes charts only for its newest runs"
             return
@@ -142,30 +152,30 @@ class Sources:
             yield results, missing
 
     def member_logs(self, invocation: str) -> tuple[Logs | None, str]:
-        """The logs of an invocation's members, or the reason why they cannot be shown."""
+        """Return the logs of an invocation's members, or None with the reason why they cannot be shown."""
         try:
             return self.logs(invocation), ""
         except HistoryProblem as problem:
             return None, problem.message
 
     def max_age(self) -> Duration:
-        """The maximum age of a pass that counts."""
+        """Return the maximum age at which a pass still counts: the longest in the policy, or else the default."""
         requirements = self.settings.policy.requirements if self.settings.policy is not None else ()
         return max((one.fresh for one in requirements), key=lambda one: one.ns, default=DEFAULT_MAX_AGE)
 
     def nights(self, held: Sequence[PastInvocation], *, until: int | None = None) -> tuple[NightColumn, ...]:
-        """Invocations (newest first) as columns, with gaps for scheduled nights that did not run, up to an instant or now."""
+        """Group invocations (newest first) into nightly columns, with gaps for missed runs up to ``until`` or now."""
         policy = self.settings.policy
         now = self.clock.wall_ns() if until is None else until
         return night_columns(held, nightly=policy.nightly if policy else None, now=now)
 
     def release_key(self, held: Sequence[PastInvocation]) -> str:
-        """The key of the subject that tells releases apart."""
+        """Return the subject key that identifies releases, preferring the key that the policy sets."""
         policy = self.settings.policy
         return release_key(held, wanted=policy.regression.baseline.releases_by if policy and policy.regression else "")
 
     def environments(self) -> tuple[EnvironmentClassState, ...]:
-        """How each class of environments was left."""
+        """Return the state in which runs left each environment class."""
         recorded = as_recorded(self.reader)
         newest = recorded.newest(GRID_COLUMNS)
         clusters = unclean_clusters(recorded.invocations(since=newest[0].at - _CLUSTER_GONE.ns)) if newest else {}
@@ -173,32 +183,36 @@ class Sources:
         return environments(cells, recorded.known(), clusters)
 
     def log_entries(self) -> tuple[LogEntry, ...]:
-        """The decisions in the history and the entries of the gate's log. A log that was tampered with proves nothing."""
+        """Return the entries of the gate log merged with the decisions in the history. An altered log is ignored."""
         chain = self.gate_log()
         return with_stored(chain.entries if chain is not None and not chain.problems else (), self.gate_files.decisions())
 
     def log_warning(self) -> str:
-        """A warning if the gate's log was tampered with, else empty."""
+        """Return a warning if the gate log was tampered with, and otherwise an empty string."""
         chain = self.gate_log()
         changed = chain is not None and chain.problems
         return "The gate log was altered, so its entries are ignored. See the Gate page for details." if changed else ""
 
     def gate_log(self) -> Chain | None:
-        """The gate's log, verified; None if there is none."""
+        """Load and verify the gate log, or return None if there is none."""
         log = self.gate_files.log()
         return _verified(log) if log is not None else None
 
     def decision(self, overrides: Overrides | None = None) -> Decision | None:
-        """The gate's decision on the newest build of the protected branch; None if there is none for the current history."""
+        """Return the gate's decision on the newest build of the protected branch, or None if none is up to date."""
         answer = self.gate_answer(overrides)
         return answer.decision if answer.current else None
 
     def gate_answer(self, overrides: Overrides | None = None) -> GateAnswer:
-        """The same with the previous decision while the gate is still deciding."""
+        """Return the gate's latest decision, which may be the previous one while a new decision is being computed."""
         accepted = overrides or self.gate_files.overrides()
         return self.gate.answer(accepted, lambda: self._decide(accepted))
 
     def _decide(self, overrides: Overrides) -> Decision | None:
+        """Compute the gate's decision on the newest build of the most important branch.
+
+        Return None if there is no policy, no invocation, or no way to identify the build.
+        """
         now = self.clock.wall_ns()
         policy, recorded = self.settings.policy, as_recorded(self.reader)
         newest = recorded.newest(SEARCHED_INVOCATIONS)
@@ -216,5 +230,5 @@ class Sources:
 
 @lru_cache(maxsize=1)
 def _verified(log: bytes) -> Chain:
-    """One page needs the same log several times."""
+    """Verify the hash chain of the gate log, caching the result because one page needs it several times."""
     return verify(log)

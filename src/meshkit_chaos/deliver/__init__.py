@@ -1,1 +1,1 @@
-"""Notifications: results become messages with reasons, an outbox keeps them, and channels send each of them once."""
+"""Notifications: turn results into messages, store them in an outbox, and send each one once to its channel."""

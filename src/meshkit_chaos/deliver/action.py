@@ -1,8 +1,9 @@
-"""What is to be sent, what became of it, and what a channel answers: the words between deciding, outbox and channels. Pure.
+"""Data types for notifications, their delivery state, and the outcomes that channels return.
 
-An *action* is one message for one channel, decided with a reason. Actions of one *thread* (a cause, a night, an environment) on
-one channel are sent in the order in which they were decided, and later ones may answer or edit what earlier ones sent. ``key``
-names an action for ever: deciding again gives the same key, and the same key is never sent twice knowingly.
+A ``NotifyAction`` is one message for one channel, with the reason for sending it. The notifications of one *thread* (a failure
+cause, a nightly run, an environment) on one channel are sent in the order in which they were decided, and later ones may reply
+to or edit earlier ones. ``key`` identifies a notification permanently: deciding again gives the same key, and the same key is
+never knowingly sent twice.
 """
 
 from __future__ import annotations
@@ -29,17 +30,22 @@ Occasion = Literal[
     "environment-dirty",
     "test",
 ]
+"""The type of event that a notification is about."""
 State = Literal["pending", "sending", "delivered", "ambiguous", "dead", "superseded"]
-"""``sending``: somebody may be at it, or died at it. ``ambiguous``: it may have arrived; it is looked for before it is sent
-again, or held where the channel cannot look. ``dead``: it will not be sent unless somebody says so. ``superseded``: a later one
-says it.
+"""The state of a notification in the outbox.
+
+``sending``: a worker is sending it, or died while doing so. ``ambiguous``: it may have arrived; it is looked up before it is
+sent again, or held if the channel has no lookup. ``dead``: it is not sent unless a user requests that. ``superseded``: a later
+notification replaces it.
 """
 Became = Literal["pending", "sending", "delivered", "ambiguous", "dead", "superseded", "dropped"]
-"""A state as people think of it. ``dropped``: dead, because a person gave it up; it needs nobody any more."""
+"""A delivery state as shown to users. ``dropped`` is a dead notification that a user gave up."""
 OPEN: frozenset[State] = frozenset({"pending", "sending", "ambiguous"})
+"""The states of a delivery that is not finished yet."""
 DROPPED: Final = "dropped"
-"""What a receipt says was done with a row that a person gave up."""
+"""The value of ``Receipt.did`` for a notification that a user gave up."""
 Wish = Literal["failing", "changed", "clean"]
+"""Whether a failure occurred, occurred with different details, or did not occur."""
 
 
 class Ticket(Struct, frozen=True, kw_only=True):
@@ -60,18 +66,19 @@ class Ticket(Struct, frozen=True, kw_only=True):
 
 
 class Action(Struct, frozen=True, kw_only=True):
-    """One message for one channel. ``channel`` is its id in the routes file.
+    """A notification: one message to send to one channel, whose id in the routes file is ``channel``.
 
-    ``reason``: why it goes there, in a sentence. ``edits``: it replaces what the thread's first message says where the channel
-    can do that; otherwise it answers. ``loud``: at once and with mentions. ``not_before``: wall-clock ns. ``replaces``: the
-    keys of actions that need not be sent any more if this one is. ``invocations``: whose results it tells.
+    ``reason``: a sentence that explains why it goes to that channel. ``edits``: it replaces the thread's first message if the
+    channel supports that, and is otherwise a reply. ``loud``: it is sent at once and with mentions. ``not_before``: wall-clock
+    ns. ``replaces``: the keys of notifications that this one makes unnecessary. ``invocations``: the invocations whose results
+    it reports.
 
-    What a later decision reads: ``causes``, which causes it tells of, first the one that the thread is of; ``episode``, how
-    often the thread has begun (from 1), and ``turn``, which of its actions in this episode this one is (from 0); ``as_of``,
-    when the gate decided what it tells (wall-clock ns; 0 for what is no decision); ``branch``, of which its causes are told, as
-    ``branches`` has it: None where they are of none, or an earlier version decided it. ``build``: of a decision, the
-    date of the commit and when it was tested, which order builds. ``area``: the project's area in a shared history; empty for
-    the first project, and for actions of earlier versions.
+    Later decisions read the other fields. ``causes``: the failure causes that it reports, the thread's own first. ``episode``:
+    how often the thread has started (from 1). ``turn``: its position in the episode (from 0). ``as_of``: the time of the gate
+    decision that it reports (wall-clock ns; 0 for other notifications). ``branch``: the branch under which its causes are
+    reported (see ``branches``), or None if they have no branch or an earlier version created it. ``build``: for a gate
+    decision, the commit date and the test time, which order builds. ``area``: the project's area in a shared history; empty for
+    the first project, and for notifications from earlier versions.
     """
 
     key: str
@@ -96,16 +103,19 @@ class Action(Struct, frozen=True, kw_only=True):
     area: str = ""
 
     def scoped(self, key: str) -> str:
-        """A key as other services see it. Keys are unique only within a project, and projects may share a service."""
+        """Append the project's area to a key, for use in an external service.
+
+        Keys are unique only within a project, and projects may share a service.
+        """
         return f"{key}@{self.area}" if self.area else key
 
 
 class Receipt(Struct, frozen=True, kw_only=True):
-    """What a channel gave back. ``reference``: how the channel names the message or ticket; empty where it does not.
+    """A channel's confirmation of a delivered notification.
 
-    ``did``: in a word (``sent``, ``edited``, ``opened``, ``commented``, ``reopened``, ``closed``, ``left``). ``shown`` False:
-    the channel's answer does not prove that anybody sees it (Teams). ``note``: what people should know, such as why a ticket
-    was left.
+    ``reference``: the channel's id for the message or ticket; empty if it has none. ``did``: what was done (``sent``,
+    ``edited``, ``opened``, ``commented``, ``reopened``, ``closed``, ``left``). ``shown``: False if the response does not prove
+    that the message is visible (Teams). ``note``: a remark for users, such as why a ticket was left unchanged.
     """
 
     did: str
@@ -117,7 +127,7 @@ class Receipt(Struct, frozen=True, kw_only=True):
 
 
 class Delivery(Struct, frozen=True, kw_only=True):
-    """An action and what became of it so far. ``tried_at``: wall-clock ns of the last attempt's beginning."""
+    """A notification with its delivery state. ``tried_at`` is the start of the last attempt, in wall-clock ns."""
 
     action: Action
     state: State
@@ -129,18 +139,22 @@ class Delivery(Struct, frozen=True, kw_only=True):
 
     @property
     def became(self) -> Became:
+        """The state to show to users, which is ``dropped`` for a dead notification that a user gave up."""
         gave_up = self.state == "dead" and self.receipt is not None and self.receipt.did == DROPPED
         return "dropped" if gave_up else self.state
 
 
 class Delivered(Struct, frozen=True, kw_only=True):
+    """The outcome of a send attempt that succeeded."""
+
     receipt: Receipt
 
 
 class Again(Struct, frozen=True, kw_only=True):
-    """It surely did not arrive, and may later: ``after`` as the channel asked, None where it did not say.
+    """The outcome of a send attempt that certainly did not arrive, and may succeed later.
 
-    ``everybody``: the channel wants nothing more for so long, not only this (429, a secondary limit).
+    ``after``: the delay that the channel requested, or None. ``everybody``: the delay applies to all requests to the channel,
+    not only this one (status 429, or a secondary rate limit).
     """
 
     why: str
@@ -149,13 +163,16 @@ class Again(Struct, frozen=True, kw_only=True):
 
 
 class Unsure(Struct, frozen=True, kw_only=True):
-    """It may have arrived: the connection broke, or time ran out, after something was sent."""
+    """The outcome of a send attempt that may have arrived: the connection broke or timed out after data was sent."""
 
     why: str
 
 
 class Refused(Struct, frozen=True, kw_only=True):
-    """It will never arrive like this: a wrong token, channel or content. ``who`` must act, with ``hint``."""
+    """The outcome of a send attempt that failed permanently, because of a wrong token, channel or content.
+
+    ``who`` must fix the problem, and ``hint`` explains how.
+    """
 
     why: str
     who: Literal["author", "operator", "target", "us"] = "operator"
@@ -163,21 +180,25 @@ class Refused(Struct, frozen=True, kw_only=True):
 
 
 Outcome = Delivered | Again | Unsure | Refused
+"""The outcome of one attempt to send a notification."""
 
 
 class Found(Struct, frozen=True, kw_only=True):
+    """The result of a lookup that found the notification in the channel."""
+
     receipt: Receipt
 
 
 class NotThere(Struct, frozen=True, kw_only=True):
-    """It was looked for and is not there, as far as the channel shows by now."""
+    """The result of a lookup that did not find the notification in what the channel shows so far."""
 
 
 class CannotLook(Struct, frozen=True, kw_only=True):
-    """The channel has no way to look, or did not answer: ``why``."""
+    """The result of a lookup that the channel does not support or did not respond to."""
 
     why: str
     retry: bool = False
 
 
 Look = Found | NotThere | CannotLook
+"""The result of checking whether an earlier attempt arrived in the channel."""

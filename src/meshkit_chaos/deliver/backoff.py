@@ -1,6 +1,6 @@
-"""How patient the outbox is: pauses that grow and are jittered, when it gives up, how long a sender is believed to be alive.
+"""The outbox's retry policy: exponential backoff with jitter, when to give up, and a worker's lease time.
 
-Takes chance as a function, so that a test decides it. Gives spans in nanoseconds.
+The source of randomness is a parameter, so that tests can control it. Delays are in nanoseconds.
 """
 
 from __future__ import annotations
@@ -13,17 +13,18 @@ from msgspec import Struct
 from meshkit_chaos.slo import Duration
 
 Chance = Callable[[], float]
-"""A number from 0 to 1, as ``random.random``."""
+"""A function that returns a random number from 0 to 1, like ``random.random``."""
 SECOND: Final = 10**9
+"""One second in nanoseconds."""
 _MOST_DOUBLINGS: Final = 40
 
 
 class Patience(Struct, frozen=True, kw_only=True):
-    """``first`` and ``most``: the pause after the first attempt, and the longest one.
+    """The backoff delays and limits for retrying a notification.
 
-    It gives up on a row after ``attempts``, or after ``age`` since it was due if ``enough`` attempts were made by then.
-    ``lease``: a sender that has not settled a row for so long is dead; it must be longer than a channel can take for one
-    attempt.
+    ``first`` is the delay after the first attempt, and ``most`` is the longest delay. A notification is given up after
+    ``attempts`` attempts, or ``age`` after it was due if at least ``enough`` attempts were made. ``lease``: a worker that has
+    not recorded an outcome within this time counts as dead. It must be longer than one attempt can take.
     """
 
     first: Duration = Duration(2 * SECOND)
@@ -34,9 +35,10 @@ class Patience(Struct, frozen=True, kw_only=True):
     lease: Duration = Duration(3 * 60 * SECOND)
 
     def pause(self, attempts: int, chance: Chance) -> int:
-        """How long to wait after so many attempts: doubled each time, then between half of it and all of it."""
+        """Return the delay before the next retry. It doubles with each attempt, and is jittered to 50–100%."""
         whole = min(self.first.ns << min(max(attempts - 1, 0), _MOST_DOUBLINGS), self.most.ns)
         return whole // 2 + int(whole / 2 * chance())
 
     def is_over(self, *, attempts: int, age: int) -> bool:
+        """Return whether to give up on a notification, given its attempts and the nanoseconds since it was due."""
         return attempts >= self.attempts or (attempts >= self.enough and age >= self.age.ns)

@@ -1,8 +1,8 @@
-"""A message fitted into a channel's limit: the most important first, and what there was no room for by name. Pure.
+"""Truncation of a message to a channel's size limit, with a list of what was omitted.
 
-Takes a message, the room of each kind of text, and a measure of the rendered whole; gives a message that fits, plain in every
-text, and what was left out. Title, lead and cause stay always. Then come the first link, the facts, the command, the trend, the
-points in their order, and the other links; the last of them go first, and a list that is cut says so in the message itself.
+All texts are sanitised. The title, lead and cause always stay. The other parts, from most to least important, are the first
+link, the facts, the command, the trend, the list items in order, and the other links. The least important parts go first, and a
+shortened list ends with the number of omitted items.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ _Kind = Literal["link", "fact", "command", "trend", "point"]
 
 
 class Room(Struct, frozen=True, kw_only=True):
-    """How long each text may be, in UTF-16 units, and how many of each there may be."""
+    """The maximum length of each text in a message, in UTF-16 units, and the maximum number of each kind of part."""
 
     title: int = 140
     lead: int = 1000
@@ -38,7 +38,7 @@ class Room(Struct, frozen=True, kw_only=True):
 
 
 class Fitted(NamedTuple):
-    """``dropped``: what was left out, each in a few words."""
+    """A message that fits a size limit, with short descriptions of the omitted parts in ``dropped``."""
 
     message: Message
     dropped: tuple[str, ...]
@@ -48,12 +48,12 @@ ROOM: Final = Room()
 
 
 def fitted(message: Message, *, budget: int, size: Callable[[Message], int], room: Room = ROOM) -> Fitted:
-    """The most of a message whose rendering is no larger than ``budget``."""
+    """Sanitise and shorten a message until its rendered size, as measured by ``size``, is within ``budget``."""
     whole, dropped = _plain(message, room)
     order = _order(whole)
     kept, low = len(order), 0
     if size(whole) > budget:
-        while low < kept:  # the greatest number of parts that fits
+        while low < kept:  # binary search for the most parts that fit
             middle = (low + kept + 1) // 2
             low, kept = (middle, kept) if size(_with(whole, order[:middle])) <= budget else (low, middle - 1)
     found = whole if kept == len(order) else _with(whole, order[:kept])
@@ -64,17 +64,20 @@ def fitted(message: Message, *, budget: int, size: Callable[[Message], int], roo
 
 
 def _shorter(message: Message) -> str:
+    """Return the title cut in half if the lead is already empty, and otherwise unchanged."""
     return message.title if message.lead else cut(message.title, len(message.title) // 2)
 
 
 class _Part(NamedTuple):
+    """The position of an optional part of a message: its kind, its section and its index."""
+
     kind: _Kind
     section: int
     at: int
 
 
 def _order(message: Message) -> list[_Part]:
-    """The parts that may be left out, the most important first."""
+    """Return the parts of a message that may be omitted, the most important first."""
     order = [_Part("link", 0, 0)] if message.links else []
     order += [_Part("fact", 0, at) for at in range(len(message.facts))]
     order += [_Part("command", 0, 0)] if message.command else []
@@ -84,7 +87,7 @@ def _order(message: Message) -> list[_Part]:
 
 
 def _with(message: Message, parts: list[_Part]) -> Message:
-    """The message with these parts only; a section that is cut says how much more there is."""
+    """Return the message with only these optional parts. A shortened section states how many items are missing."""
     counts: dict[tuple[_Kind, int], int] = {}
     for kind, section, _ in parts:
         counts[kind, section] = counts.get((kind, section), 0) + 1
@@ -100,6 +103,7 @@ def _with(message: Message, parts: list[_Part]) -> Message:
 
 
 def _cut(section: Section, kept: int) -> Section:
+    """Keep the first ``kept`` items of a section, followed by "… and N more" if some but not all were omitted."""
     left = len(section.points) - kept
     if not left or not kept:
         return structs.replace(section, points=section.points[:kept])
@@ -107,6 +111,7 @@ def _cut(section: Section, kept: int) -> Section:
 
 
 def _left_out(message: Message, parts: list[_Part]) -> tuple[str, ...]:
+    """Describe the parts omitted from a message, with one phrase for each kind of part and section."""
     names = {"link": "links", "fact": "facts", "command": "the command", "trend": "the trend", "point": "points"}
     counts: dict[tuple[_Kind, int], int] = {}
     for kind, section, _ in parts:
@@ -115,13 +120,14 @@ def _left_out(message: Message, parts: list[_Part]) -> tuple[str, ...]:
 
 
 def _named(message: Message, kind: _Kind, section: int, name: str, count: int) -> str:
+    """Return a phrase for the omitted parts of one kind, such as "3 links"."""
     if kind == "point":
         return f"{count} of {len(message.sections[section].points)} points of {message.sections[section].heading!r}"
     return name if kind in {"command", "trend"} else f"{count} {name}"
 
 
 def _plain(message: Message, room: Room) -> tuple[Message, tuple[str, ...]]:
-    """Every text plain and no longer than its room, and what that left out."""
+    """Sanitise a message and cut each text and list to its limit. Return the message and what was omitted."""
     dropped: Mapping[str, int] = {
         "facts": len(message.facts) - room.facts,
         "sections": len(message.sections) - room.sections,
@@ -145,28 +151,31 @@ def _plain(message: Message, room: Room) -> tuple[Message, tuple[str, ...]]:
         ),
         (
             *(f"{count} {name}" for name, count in dropped.items() if count > 0),
-            *(("the command",) if len(message.command) > room.command else ()),  # half a command is another one
+            *(("the command",) if len(message.command) > room.command else ()),  # a truncated command is unsafe to run
         ),
     )
 
 
 def _trend(trend: Trend, room: Room) -> Trend:
-    """The newest values; what is not finite is no value."""
+    """Keep a trend's newest values, replace non-finite numbers with None, and shorten its labels."""
     values = tuple(value if value is not None and isfinite(value) else None for value in trend.values[-room.values :])
     limit = trend.limit if trend.limit is not None and isfinite(trend.limit) else None
     return Trend(label=one_line(trend.label, room.label), values=values, limit=limit, unit=one_line(trend.unit, 10))
 
 
 def _fact(fact: Fact, room: Room) -> Fact:
+    """Sanitise a fact's label and value, and cut them to their maximum lengths."""
     return Fact(label=one_line(fact.label, room.label) or "—", value=one_line(fact.value, room.value) or "—")
 
 
 def _link(link: Link, room: Room) -> Link:
+    """Sanitise and shorten a link's text, and remove its URL unless that is a safe HTTP or HTTPS URL."""
     url = web_address(link.url)
     return Link(text=one_line(link.text, room.label) or url or "—", url=url)
 
 
 def _section(section: Section, room: Room) -> Section:
+    """Sanitise a section, and cut its texts and its list of items to the limits."""
     points = tuple(
         structs.replace(point, text=one_line(point.text, room.point) or "—", url=web_address(point.url))
         for point in section.points[: room.points]

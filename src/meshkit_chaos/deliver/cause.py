@@ -1,9 +1,8 @@
-"""What is behind a result that is no pass, and the key by which it is known again, whoever reports it and whenever.
+"""The failure cause: the signature and key by which a recurring failure is recognised.
 
-A cause is a scenario, an objective, a kind and an environment class. It holds no number that was measured: the same trouble,
-slower by a second, is the same cause. ``v1`` names this way of telling causes apart; ``v2`` tells their branches apart, too. On
-the default branch a cause has the key that it always had.
-Pure.
+A cause consists of a scenario, an objective, a kind and an environment class. It contains no measured value, so the same
+failure, one second slower, is the same cause. ``v1`` keys are derived from these fields, and ``v2`` keys also from the branch.
+Causes on the default branch use the ``v1`` key.
 """
 
 from __future__ import annotations
@@ -26,12 +25,15 @@ CauseKind = Literal[
     "nightly-missing",
     "gate",
 ]
-"""``missed``: evidence that an objective was missed. ``invalid``: an assumption broke, such as a fault that did not bite.
-``no-evidence``: inconclusive. ``cut-short``: every run crashed or was aborted. ``missing``: announced, and no run left a
-result. ``not-run``: refused before it began. ``dirty``: an environment was left so. ``gate``: what blocks it.
+"""The kind of a failure cause.
+
+``missed``: there is evidence that an objective was missed. ``invalid``: an assumption was violated, for example a fault did not
+take effect. ``no-evidence``: the result is inconclusive. ``cut-short``: every run crashed or was aborted. ``missing``: the
+scenario was announced, but no run left a result. ``not-run``: it was rejected before it started. ``dirty``: an environment was
+left dirty. ``gate``: a reason that blocks the gate.
 """
 UNPROVEN: Final[frozenset[CauseKind]] = frozenset({"invalid", "no-evidence", "cut-short", "missing", "not-run"})
-"""Kinds that prove nothing, either way. They are not reported at first."""
+"""The kinds of causes whose result is neither a pass nor a fail. They are reported only when they repeat."""
 WORDS: Final[dict[CauseKind, str]] = {
     "missed": "missed",
     "invalid": "nothing was tested (invalid)",
@@ -46,9 +48,10 @@ WORDS: Final[dict[CauseKind, str]] = {
 
 
 class Cause(Struct, frozen=True, kw_only=True):
-    """``shared``: what several causes have in common that are told as one, such as ``module leadership``.
+    """The signature of a recurring failure: its kind, environment class, scenario and objective.
 
-    Of an environment that was left dirty it names the cluster: each is mended by itself.
+    ``shared``: what a group of causes that are reported as one have in common, such as ``module leadership``. For a dirty
+    environment it names the cluster, because each cluster is recovered separately.
     """
 
     kind: CauseKind
@@ -59,25 +62,27 @@ class Cause(Struct, frozen=True, kw_only=True):
 
     @property
     def key(self) -> str:
-        """Such as ``v1:4f2a91c07d3e5b18``; the parts are in ``words``."""
+        """The stable hash that identifies this cause, such as ``v1:4f2a91c07d3e5b18``."""
         parts = (self.kind, self.environment_class, self.scenario, self.objective, self.shared)
         return f"v1:{hashlib.sha256(encode(parts)).hexdigest()[:16]}"
 
     def key_on(self, branch: str, again: int = 0) -> str:
-        """The same on a branch. ``again``: to tell it from one that had this key for another cause."""
+        """Return the key of this cause on a branch. Increase ``salt`` if another cause already has that key."""
         parts = (self.kind, self.environment_class, self.scenario, self.objective, self.shared, branch, again)
         return f"v2:{hashlib.sha256(encode(parts)).hexdigest()[:16]}"
 
     @property
     def storm(self) -> bool:
+        """Whether this cause stands for a storm: a group of related failures that is reported in one message."""
         return bool(self.shared) and self.kind not in ("nightly-missing", "gate", "dirty")
 
     @property
     def words(self) -> str:
+        """The cause as text for users, such as "leader-dies, one-leader: missed"."""
         about = ", ".join(part for part in (self.scenario, self.objective) if part) or self.shared or self.environment_class
         return f"{about}: {WORDS[self.kind]}"
 
 
 def digest(*parts: object) -> str:
-    """A short name for values: equal ones have the same."""
+    """Return a 12-digit hexadecimal hash of the values."""
     return hashlib.sha256(encode(parts)).hexdigest()[:12]

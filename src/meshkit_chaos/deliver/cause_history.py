@@ -1,7 +1,7 @@
-"""How scenarios went before: the results of history around one invocation, and what they say of a cause.
+"""Analysis of a failure cause across results: when it started, how often it occurred, and whether it is gone.
 
-Takes an invocation's results and a history; gives the causes that show in them (``Occurrence``), since when, how often, and
-whether one is gone. Results that people invalidated are left out. Pure but for the questions to history, which are few.
+The input is an invocation's results and a history. Results that users invalidated are ignored. The only I/O is a few queries to
+the history.
 """
 
 from __future__ import annotations
@@ -22,32 +22,36 @@ from meshkit_chaos.history.model import Ask, HistoryReader, PastInvocation, Past
 from meshkit_chaos.slo import Duration
 
 LINE_RESULTS: Final = 40
-"""The number of newest results of a scenario on one branch that are read."""
+"""The number of newest results to read for a scenario on one branch."""
 ALL_RESULTS: Final = 60
-"""The same for all branches together."""
+"""The number of newest results to read for a scenario across all branches."""
 GONE: Final = Duration.parse("7d")
-"""A branch of a pull request without a run in this time counts as merged or abandoned, a cluster as retired."""
+"""The time without a run after which a pull request counts as merged or abandoned, and a cluster as retired."""
 
 
 @dataclass(frozen=True, slots=True)
 class Occurrence:
-    """A cause that shows in one result. ``row``: how many results in a row, up to this one, proved nothing."""
+    """An occurrence of a failure cause in one result.
+
+    ``streak``: the number of consecutive results, up to this one, that were neither a pass nor a fail.
+    """
 
     cause: Cause
     result: PastScenario
     row: int = 1
 
     def quiet(self, unproven_after: int) -> bool:
-        """Whether it is too early for a message of its own, and only the summary mentions it."""
+        """Return whether the occurrence proves nothing and has repeated too few times to get its own message."""
         return self.cause.kind in UNPROVEN and self.row < unproven_after
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CauseHistory:
-    """The results of one invocation among those before and after it. By scenario × class, newest first.
+    """The results of one invocation, together with earlier and later results of the same scenarios.
 
-    ``kept``: branches that have nightlies. ``former``: scenarios by ids that they had before they were renamed; their results
-    are here under the present id. ``cluster``: whose results these are; empty where they are everybody's.
+    ``branch_results`` and ``all_results`` are keyed by scenario and environment class, newest first. ``nightly_branches``: the
+    branches that have nightly runs. ``renames``: the current id for each former scenario id; results are stored under the
+    current id. ``cluster``: the cluster that the results come from; empty if they come from all clusters.
     """
 
     invocation: PastInvocation
@@ -61,21 +65,24 @@ class CauseHistory:
 
     @property
     def branch(self) -> str:
-        """The branch under which the causes of this invocation are reported."""
+        """The branch under which the failure causes of this invocation are reported."""
         if _is_of_tag(self.invocation):
             return SHARED
         return tracked_branch(self.invocation.subject.get("branch", ""), nightly=self.nightly, kept=self.kept)
 
     def evidence(self, cause: Cause, branch: str) -> tuple[PastScenario, ...]:
-        """The results that say how a cause develops: those of its branch, or of all branches that are reported together."""
+        """Return the results of a cause's scenario on this branch, or on all branches for ``OTHER_BRANCHES``."""
         return self.of(cause, line=branch != SHARED)
 
     def of(self, cause: Cause, *, line: bool = True) -> tuple[PastScenario, ...]:
-        """All results of a cause's scenario and class; with ``line``, only those of the branch of this invocation."""
+        """Return the results of a cause's scenario and environment class, by default only on this invocation's branch."""
         return (self.line if line else self.every).get((cause.scenario, cause.environment_class), ())
 
     def before(self, cause: Cause) -> tuple[PastScenario, ...]:
-        """The results to compare with: those of the branch. Where it is new, earlier nightlies; if none is known, any."""
+        """Return the results to compare a failure with, which are normally those of this branch.
+
+        For a new branch, return earlier nightly results, or any earlier results if no labels identify nightly runs.
+        """
         line = self.of(cause)
         if {one.invocation for one in line} - {self.invocation.invocation}:
             return line
@@ -86,10 +93,11 @@ class CauseHistory:
 def cause_history(
     invocation: PastInvocation, results: Sequence[PastScenario], history: HistoryReader, *, nightly: dict[str, str]
 ) -> CauseHistory:
-    """Ask history for what went before. The results that are given count instead of what history holds of this invocation.
+    """Query the history for other results of an invocation's scenarios.
 
-    ``nightly``: pairs in the subject of a nightly; empty where nothing tells one. Where it ran in a cluster, only that
-    cluster's results are read, unless it was made for this run.
+    ``results`` replaces what the history holds for this invocation. ``nightly``: the subject labels that identify a nightly
+    run; empty if there are none. If the invocation ran in a cluster, only that cluster's results are read, unless the cluster
+    was created for this run.
     """
     found = _read(invocation, results, history, nightly=nightly, former=former_ids(results, history))
     if forgotten := _forgotten_renames(found, history):
@@ -98,7 +106,7 @@ def cause_history(
 
 
 def _forgotten_renames(around: CauseHistory, history: HistoryReader) -> list[PastScenario]:
-    """Earlier results with a ``was`` that has since been removed from the file, unless the old id is in use again."""
+    """Return earlier results whose ``was`` has since been removed from the file, unless the old id is in use again."""
     known = {*around.former, *(one.scenario for one in around.results), ""}
     newest = {one.was: one for one in reversed(merged(*around.line.values())) if one.was not in known}
     if not newest:
@@ -117,6 +125,7 @@ def _read(
     nightly: dict[str, str],
     former: dict[str, str],
 ) -> CauseHistory:
+    """Build a ``CauseHistory`` from the stored results of these scenarios, under their current and former ids."""
     branch = invocation.subject.get("branch", "")
     names = tuple(sorted({one.scenario for one in results} | former.keys()))
     cluster = cluster_of(invocation)
@@ -125,6 +134,7 @@ def _read(
     here = {"cluster": cluster} if cluster else {}
 
     def asked(count: int, **subject: str) -> list[PastScenario]:
+        """Return the newest ``count`` results of each scenario that have these subject labels."""
         found = history.results(Ask(scenarios=names, subject=here | subject, newest=count)) if names else ()
         return renamed(found, former)
 
@@ -147,12 +157,12 @@ def _read(
 
 
 def renamed(results: Iterable[PastScenario], former: dict[str, str]) -> list[PastScenario]:
-    """Results under the ids that their scenarios have now."""
+    """Return the results with each former scenario id replaced by the current one."""
     return [structs.replace(one, scenario=former[one.scenario]) if one.scenario in former else one for one in results]
 
 
 def former_ids(results: Sequence[PastScenario], history: HistoryReader) -> dict[str, str]:
-    """By each id that a scenario had before, its present one, as far back as history knows."""
+    """Map each former id of these results' scenarios to the current id, following renames through the history."""
     present = {one.scenario for one in results}
     found: dict[str, str] = {}
     new = {one.was: one.scenario for one in results if one.was}
@@ -164,17 +174,19 @@ def former_ids(results: Sequence[PastScenario], history: HistoryReader) -> dict[
 
 
 def _is_nightly(one: PastScenario | PastInvocation, nightly: dict[str, str]) -> bool:
-    """Where nothing tells a nightly, none is one."""
+    """Return whether a result or invocation has the labels of a nightly run. False if no labels are configured."""
     return bool(nightly) and nightly.items() <= one.subject.items()
 
 
 def branch_of(result: PastScenario) -> str:
+    """Return the git branch that a result tested, or "" if it is unknown."""
     return result.subject.get("branch", "")
 
 
 def _grouped(
     found: Iterable[PastScenario], invocation: PastInvocation, own: Sequence[PastScenario]
 ) -> dict[tuple[str, str], tuple[PastScenario, ...]]:
+    """Group results by scenario and environment class, newest first. ``own`` replaces the invocation's stored ones."""
     held = {(one.invocation, one.scenario): one for one in found if one.invocation != invocation.invocation}
     held |= {(one.invocation, one.scenario): one for one in own}
     groups: dict[tuple[str, str], list[PastScenario]] = {}
@@ -184,7 +196,7 @@ def _grouped(
 
 
 def causes_of(result: PastScenario) -> tuple[Cause, ...]:
-    """The causes in a result: none in a pass, one for each missed objective in a failure, and one in anything else."""
+    """Return a result's failure causes: none for a pass, one per missed objective for a fail, and otherwise one."""
     if result.verdict == "pass":
         return ()
     if result.verdict != "fail":
@@ -194,10 +206,12 @@ def causes_of(result: PastScenario) -> tuple[Cause, ...]:
 
 
 def _cause(result: PastScenario, kind: CauseKind, *, objective: str = "") -> Cause:
+    """Build a failure cause for a result's scenario and environment class."""
     return Cause(kind=kind, environment_class=result.environment_class, scenario=result.scenario, objective=objective)
 
 
 def _unproven(result: PastScenario) -> CauseKind:
+    """Return the kind of cause for a result that is neither a pass nor a fail."""
     if result.verdict == "not-run":
         return "not-run"
     if not result.runs:
@@ -208,7 +222,7 @@ def _unproven(result: PastScenario) -> CauseKind:
 
 
 def occurrences(around: CauseHistory) -> tuple[Occurrence, ...]:
-    """Everything that an invocation shows, unless a newer result of the same branch has already shown otherwise."""
+    """Return the failure causes in an invocation's results, except those that newer results of the branch refute."""
     found: list[Occurrence] = []
     for result in sorted(around.results, key=lambda one: one.scenario):
         for cause in causes_of(result):
@@ -220,22 +234,23 @@ def occurrences(around: CauseHistory) -> tuple[Occurrence, ...]:
 
 
 def _fixed_since(line: Sequence[PastScenario], result: PastScenario, cause: Cause) -> bool:
-    """Whether a result only repeats the known failure of an older commit, which the branch's newest commit does not have."""
+    """Return whether a result only repeats a known failure of an older commit, which the newest commit has fixed."""
     if cause.kind in UNPROVEN or not (commit := result.subject.get("commit")):
         return False
     earlier = [one for one in line if _newer(result, one)]
-    commits = list(dict.fromkeys(one.subject.get("commit") for one in reversed(earlier)))  # in the order of their first tests
+    commits = list(dict.fromkeys(one.subject.get("commit") for one in reversed(earlier)))  # ordered by first test
     if not any(one.subject.get("commit") == commit and shows(one, cause) for one in earlier) or commits[-1] == commit:
         return False
     return clean(next(one for one in earlier if one.subject.get("commit") == commits[-1]), cause)
 
 
 def _newer(one: PastScenario, than: PastScenario) -> bool:
+    """Return whether a result is newer than another. The invocation id breaks ties."""
     return (one.at, one.invocation) > (than.at, than.invocation)
 
 
 def _row(line: Sequence[PastScenario], result: PastScenario) -> int:
-    """How many results in a row, up to this one, proved nothing."""
+    """Count the consecutive results, ending with ``result``, that are neither a pass nor a fail (at least 1)."""
     row = 0
     for one in line:
         if _newer(one, result):
@@ -247,9 +262,10 @@ def _row(line: Sequence[PastScenario], result: PastScenario) -> int:
 
 
 def clean(result: PastScenario, cause: Cause) -> bool:
-    """Whether a result is evidence that a cause is gone: its objective passed, or, if the result lacks that, the scenario.
+    """Return whether a result is evidence that a failure cause is gone.
 
-    Of what proved nothing, a failure is evidence, too: it is another cause, and this one is over.
+    The cause's objective must have passed, or the scenario if the result lacks that objective. A cause that proved nothing is
+    also cleared by a fail, because a fail is a different cause.
     """
     if cause.kind in UNPROVEN:
         return result.verdict in ("pass", "fail")
@@ -259,22 +275,24 @@ def clean(result: PastScenario, cause: Cause) -> bool:
 
 
 def shows(result: PastScenario, cause: Cause) -> bool:
-    """Whether a result shows a cause; what proves nothing shows any that does not either."""
+    """Return whether a result exhibits a failure cause. All causes that prove nothing count as the same one."""
     shown = causes_of(result)
     return cause in shown or (cause.kind in UNPROVEN and any(one.kind in UNPROVEN for one in shown))
 
 
 def clean_row(around: CauseHistory, members: Sequence[Cause], branch: str) -> int:
-    """How many results in a row were clean of all members, since any of them was seen last. Of several members, the least.
+    """Count the consecutive clean results since a cause last occurred, and return the minimum over all causes.
 
-    Only results of the ``branch`` count: another one that passes says nothing about it. Where it has nightlies, they count and
-    nothing else. Branches that are reported together are judged by the nightlies of the default branch, or, if it has none, by
-    those of other branches that are not release branches. A result that proves nothing ends the row, as a failure does.
+    Only results of ``branch`` count, because a pass on another branch proves nothing about it. If the branch has nightly runs,
+    only those count. Branches that are reported together are evaluated by the nightly runs of the default branch or, if it has
+    none, by those of other branches that are not release branches. A result that proves nothing ends the streak, as a failure
+    does.
     """
     return min((_clean_row_of(around, member, branch) for member in members), default=0)
 
 
 def _clean_row_of(around: CauseHistory, member: Cause, branch: str) -> int:
+    """Count the consecutive results on a branch that are clean of one failure cause since it last occurred."""
     known = around.evidence(member, branch)
     if branch == SHARED and (_fails_only_there(around, known, member) or _fails_where_merged(around, known, member)):
         return 0
@@ -283,7 +301,7 @@ def _clean_row_of(around: CauseHistory, member: Cause, branch: str) -> int:
     last = next((one for one in known if shows(one, member)), None)
     nights = [one for one in known if _is_nightly(one, around.nightly)]
     strict = branch == SHARED and around.nightly
-    if strict:  # a release branch that passes may never have had the change
+    if strict:  # a passing release branch may lack the faulty change
         nights = [one for one in nights if not is_release(branch_of(one), around.nightly)]
         nights = [one for one in nights if is_default(branch_of(one), around.nightly)] or nights
     counting = _without_older_builds(nights if nights or strict else known, last if branch != SHARED else None, known)
@@ -293,16 +311,19 @@ def _clean_row_of(around: CauseHistory, member: Cause, branch: str) -> int:
 
 
 def _fails_only_there(around: CauseHistory, known: Sequence[PastScenario], member: Cause) -> bool:
-    """Whether the newest tag, or an active pull request, has a cause that no other branch had. Their passes do not end it."""
+    """Return whether the newest tag or an active pull request has a cause that no tracked branch explains.
+
+    In that case, passes on other branches do not resolve the cause.
+    """
     newest: dict[str, PastScenario] = {}
     recovered: dict[str, int] = {}
     for one in known:
         if _is_of_tag(one):
             newest.setdefault("", one)
         elif is_release(branch_of(one), around.nightly):
-            continue  # a pull request does not inherit the failures of a release branch
+            continue  # pull requests do not inherit release failures
         elif tracked_branch(branch_of(one), nightly=around.nightly, kept=around.kept) != SHARED:
-            if shows(one, member):  # what failed after this branch had recovered is not explained by it
+            if shows(one, member):  # this branch does not explain failures after its recovery
                 since = recovered.get(branch_of(one))
                 return since is not None and any(shows(other, member) and other.at > since for other in newest.values())
             if clean(one, member):
@@ -313,7 +334,10 @@ def _fails_only_there(around: CauseHistory, known: Sequence[PastScenario], membe
 
 
 def _fails_where_merged(around: CauseHistory, known: Sequence[PastScenario], member: Cause) -> bool:
-    """Whether an active branch with causes of its own has not passed since it showed the cause. The change may be there."""
+    """Return whether an active, separately tracked branch has not passed since it exhibited the cause.
+
+    The faulty change may have been merged into that branch.
+    """
     newest: dict[str, PastScenario] = {}
     for one in known:
         own = tracked_branch(branch_of(one), nightly=around.nightly, kept=around.kept) != SHARED and not _is_of_tag(one)
@@ -323,13 +347,17 @@ def _fails_where_merged(around: CauseHistory, known: Sequence[PastScenario], mem
 
 
 def _is_of_tag(one: PastScenario | PastInvocation) -> bool:
+    """Return whether a result or invocation tested a git tag rather than a branch."""
     return "tag" in one.subject and not one.subject.get("branch")
 
 
 def _without_older_builds(
     results: Sequence[PastScenario], failure: PastScenario | None, known: Sequence[PastScenario]
 ) -> Sequence[PastScenario]:
-    """A commit that was tested before the failing one first was, as when somebody bisects, cannot have the fix."""
+    """Remove later results of commits that were tested before the failing commit first was.
+
+    Such commits, which a bisection tests again, cannot contain the fix.
+    """
     if failure is None or not (commit := failure.subject.get("commit")):
         return results
     first = min(one.at for one in known if one.subject.get("commit") == commit)
@@ -338,28 +366,32 @@ def _without_older_builds(
 
 
 def passes_before(around: CauseHistory, occurrence: Occurrence) -> int:
-    """How many results of the branch in a row passed, right before a cause showed."""
+    """Count the consecutive passes on the branch directly before an occurrence of a failure."""
     line = _same_file(around.of(occurrence.cause), occurrence.result)
     earlier = (one for one in line if _newer(occurrence.result, one))
     return sum(1 for _ in takewhile(lambda one: one.verdict == "pass", earlier))
 
 
 def _same_file(results: Sequence[PastScenario], result: PastScenario) -> Sequence[PastScenario]:
-    """Without the results of other files that have the same id at the same commit. A file that was moved stays one line."""
+    """Remove the results of other scenario files that use the same id as ``result`` at the same commit.
+
+    The results of a file that was moved are kept.
+    """
     own = {one.subject.get("commit") for one in (result, *results) if _file_of(one) == _file_of(result)} - {None}
     others = {_file_of(one) for one in results if one.subject.get("commit") in own} - {_file_of(result), ""}
     return [one for one in results if _file_of(one) not in others] if _file_of(result) else results
 
 
 def _file_of(result: PastScenario) -> str:
-    """Empty if an earlier version indexed the result."""
+    """Return the path of a result's scenario file, or "" if an earlier version indexed the result."""
     return result.context.file.removeprefix("./") if result.context.settings else ""
 
 
 def _where_seen(around: CauseHistory, known: Sequence[PastScenario], member: Cause) -> tuple[PastScenario, ...]:
-    """Of branches that are reported together, the results of those that showed it; only of those that still do, if any does.
+    """Among branches that are reported together, return the results of those that exhibited the cause.
 
-    One on which nothing was run for a while is gone, and where all are gone any branch counts.
+    If some of them still exhibit it, return only their newest results. Branches without a recent run are ignored, and if no
+    affected branch is left, all results are returned.
     """
     newest: dict[str, PastScenario] = {}
     seen: set[str] = set()
@@ -374,10 +406,10 @@ def _where_seen(around: CauseHistory, known: Sequence[PastScenario], member: Cau
 
 
 def same_build(one: PastScenario, other: PastScenario) -> bool:
-    """Whether two results tested the same binaries with the same settings.
+    """Return whether two results tested the same binaries with the same settings.
 
-    Different commits are one build only if the environment declares the binaries: an interpreter or a third-party server stays
-    the same while a commit fixes its script or its configuration.
+    Different commits are one build only if the environment declares the binaries, because an interpreter or a third-party
+    server stays the same while a commit fixes its script or its configuration.
     """
     if one.context.settings and other.context.settings and one.context.settings != other.context.settings:
         return False
@@ -392,13 +424,14 @@ def same_build(one: PastScenario, other: PastScenario) -> bool:
 
 
 def passed_since(result: PastScenario, later: Iterable[PastScenario]) -> PastScenario | None:
-    """The first pass of the same build in the same cluster after a result that is none: the build is not steady."""
+    """Return the first later pass of the same build in the same cluster, which shows that a failure is flaky."""
     there = (one for one in later if cluster_of(one) == cluster_of(result))
     passes = [one for one in there if one.verdict == "pass" and one.counts and _newer(one, result) and same_build(one, result)]
     return min(passes, key=lambda one: (one.at, one.invocation), default=None)
 
 
 def _leading_clean(results: Iterable[PastScenario], cause: Cause, *, after: PastScenario | None) -> list[PastScenario]:
+    """Return the leading results that are clean of a cause and newer than ``after``."""
     found: list[PastScenario] = []
     for one in results:
         if not clean(one, cause) or (after is not None and not _newer(one, after)):
@@ -408,17 +441,17 @@ def _leading_clean(results: Iterable[PastScenario], cause: Cause, *, after: Past
 
 
 def merged(*several: Sequence[PastScenario]) -> list[PastScenario]:
-    """Several lists of results as one, newest first, each once."""
+    """Merge lists of results into one list without duplicates, newest first."""
     once = {(one.invocation, one.scenario): one for results in several for one in results}
     return sorted(once.values(), key=lambda one: (one.at, one.invocation), reverse=True)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Since:
-    """Since when a cause shows on a branch: in ``bad`` of the ``looked`` results since then.
+    """When a failure started on a branch, and how often it has occurred: in ``bad`` of ``total`` results.
 
-    ``last_good`` is the newest clean result before; None where none is known. ``besides``: what else than the commit changed
-    between it and the first bad one.
+    ``last_good``: the newest clean result before the failure, or None if none is known. ``other_changes``: what changed between
+    that result and the first bad one, apart from the commit.
     """
 
     first_bad: PastScenario
@@ -429,7 +462,7 @@ class Since:
 
 
 def since(line: Sequence[PastScenario], result: PastScenario, cause: Cause) -> Since:
-    """Walk back from a result that shows a cause, to the newest one before it that was clean. ``line`` is newest first."""
+    """Walk back from a failing result to the last clean one, to find when a cause started. ``series`` is newest first."""
     first_bad, bad, looked = result, 0, 0
     for place, one in enumerate(line):
         if _newer(one, result):

@@ -1,10 +1,9 @@
-"""Rows of the outbox, from due to settled: one worker at a time has a row, and what it is about to do is written before it
-does it.
+"""Claims that give one worker at a time an outbox row to send, and the recording of each attempt's outcome.
 
-``claim`` takes the oldest row of each thread on a channel that is due and that the rates let through. ``sending`` is on disk
-before anything is sent; whoever finds such a row after its lease knows that it may have arrived. ``settle`` writes what came
-of it, unless the row went to somebody else meanwhile; that something was delivered is written in any case, because it is
-true.
+``claim`` takes the oldest row of a thread that is due and within the rate limits. The state ``sending`` is committed before
+anything is sent, so a worker that finds such a row after its lease has expired knows that the message may have arrived.
+``record_outcome`` stores the outcome unless another worker has claimed the row in the meantime. A successful delivery is always
+stored.
 """
 
 from __future__ import annotations
@@ -39,8 +38,9 @@ from meshkit_chaos.slo import Duration
 from meshkit_chaos.slo.codec import encode
 
 POLL: Final = SECOND
-"""The pause between two looks at a row that another sender has."""
+"""The delay between two checks of a row that another worker has claimed."""
 Hide = Callable[[str], str]
+"""A function that removes secrets from a text."""
 
 _DUE: Final = """
     SELECT * FROM outbox WHERE channel = :channel AND state IN :open
@@ -54,7 +54,7 @@ _FIRST_IN_THREAD: Final = """
         WHERE channel = outbox.channel AND thread = outbox.thread AND (position, key) < (outbox.position, outbox.key)
         AND state IN :open AND (state <> 'pending' OR attempts > 0 OR not_before <= :now)
     )"""
-"""Nothing of the same thread comes before it that is unsettled, and more than a thing of the future."""
+"""A condition that no earlier row of the thread is unfinished, except for untried rows that are not due yet."""
 _LOUDEST: Final = " ORDER BY occasion <> 'environment-dirty', position, key LIMIT 1"
 _BY_KEY: Final = "SELECT * FROM outbox WHERE key = :key"
 _DELIVERED: Final = """
@@ -62,7 +62,7 @@ _DELIVERED: Final = """
 
 
 class SenderTraits(Struct, frozen=True, kw_only=True):
-    """What a channel's sender says of itself."""
+    """The properties of a channel's sender that the outbox needs: rate limits, lookup policy and lookup lag."""
 
     channel: str
     rates: tuple[Rate, ...] = ()
@@ -71,13 +71,16 @@ class SenderTraits(Struct, frozen=True, kw_only=True):
 
     @property
     def bucket(self) -> str:
+        """The name of the channel's own rate limit bucket."""
         return f"channel {self.channel}"
 
 
 class Claim(Struct, frozen=True, kw_only=True):
-    """A row that is ours. ``do``: send it, or look whether an earlier attempt arrived. ``at``: when we took it.
+    """An outbox row that a worker has claimed, at the time ``at``.
 
-    ``proves``: that it is not there now proves that it never will be. ``thread``: what was delivered before in its thread.
+    ``do``: whether to send it, or to look up whether an earlier attempt arrived. ``proves``: the channel's lag has passed, so a
+    lookup that finds nothing proves that the attempt did not arrive. ``thread``: the earlier deliveries of its thread.
+    ``quiet_since``: when the earlier attempt had ended at the latest.
     """
 
     do: Literal["send", "look"]
@@ -90,14 +93,14 @@ class Claim(Struct, frozen=True, kw_only=True):
 
 
 class Wait(Struct, frozen=True, kw_only=True):
-    """Nothing to do before ``until``, at ``at``."""
+    """An instruction to a worker that no row is due before ``until``. ``at`` is the current time."""
 
     until: int
     at: int
 
 
 class Claims:
-    """Claims on the rows of one channel."""
+    """The outbox rows of one channel, as a queue from which workers claim rows and to which they report outcomes."""
 
     def __init__(
         self,
@@ -117,7 +120,10 @@ class Claims:
         self._hide = hide
 
     def claim(self, worker: str) -> Claim | Wait | None:
-        """The next row, or when to ask again; None where nothing waits but what people hold. Raises HistoryProblem."""
+        """Claim the next due outbox row for a worker, or return when to try again.
+
+        Returns None if no rows remain except those that are held for a user. Raises HistoryProblem.
+        """
         with self._database.writing() as connection:
             now = self._now(connection)
             query = _DUE + _FIRST_IN_THREAD + _LOUDEST + sql.locking(connection, "FOR UPDATE SKIP LOCKED")
@@ -130,13 +136,14 @@ class Claims:
             return self._next(connection, now)
 
     def _held(self, connection: Connection, row: Row) -> bool:
-        """Hold a row whose sender died, where neither repeating nor looking is right."""
+        """Hold a row for a user if its worker died and the channel's policy is ``hold``. Return whether it was held."""
         if row["state"] != "sending" or self._ways.when_unsure != "hold":
             return False
         self._write(connection, row["key"], state="ambiguous", not_before=HELD, error=_DIED.format(row["worker"]))
         return True
 
     def _taken(self, connection: Connection, row: Row, *, worker: str, now: int) -> Claim:
+        """Lease an outbox row to a worker, either to send it or to look up whether an earlier attempt arrived."""
         looks = row["state"] == "ambiguous" or (row["state"] == "sending" and self._ways.when_unsure == "look")
         quiet_since = row["claimed_until"]
         ends = now + self._patience.lease.ns
@@ -158,15 +165,16 @@ class Claims:
         )
 
     def _next(self, connection: Connection, now: int) -> Wait | None:
+        """Return when the next outbox row of this channel could be due, or None if no row is waiting."""
         waiting = sql.execute(
             connection, _WAITING + _FIRST_IN_THREAD, channel=self._ways.channel, open=OPEN, now=now, held=HELD
         )
-        soon = now + POLL  # somebody else is at it, or about to be
+        soon = now + POLL  # another worker has the row, or is about to take it
         instants = [soon if at <= now else min(at, soon) if state == "sending" else at for state, at in waiting]
         return Wait(until=min(instants), at=now) if instants else None
 
     def settle(self, claim: Claim, outcome: Outcome | Look) -> Delivery:
-        """Write what came of it, and give the row as it is then. Raises HistoryProblem."""
+        """Store the outcome of a claimed row's attempt, and return the updated delivery. Raises HistoryProblem."""
         with self._database.writing() as connection:
             now = self._now(connection)
             row = _row(connection, claim.delivery.action.key, locked=True)
@@ -178,10 +186,12 @@ class Claims:
             return delivery_in(_row(connection, row["key"]))
 
     def _close(self, connection: Connection, outcome: Again, *, now: int, attempts: int) -> None:
+        """Block all sending to the channel for the backoff delay, or for longer if the server requested that."""
         until = now + max(self._patience.pause(attempts, self._chance), outcome.after.ns if outcome.after else 0)
         rates.close(connection, self._ways.rates, always=self._ways.bucket, until=until)
 
     def _came_of(self, claim: Claim, outcome: Outcome | Look, now: int) -> dict[str, Any]:
+        """Return the outbox column values that record the outcome of a send or a lookup."""
         match outcome:
             case Delivered(receipt=receipt) | Found(receipt=receipt):
                 return {"state": "delivered", "settled_at": now, "receipt": encode(self._hidden(receipt)).decode()}
@@ -204,6 +214,7 @@ class Claims:
                 }
 
     def _later(self, claim: Claim, why: str, *, now: int, after: int = 0) -> dict[str, Any]:
+        """Return the outbox column values that schedule a retry, or mark the row dead if retries are exhausted."""
         due = max(claim.delivery.action.at, claim.delivery.action.not_before)
         if self._patience.is_over(attempts=claim.delivery.attempts, age=now - due):
             said = f"gave up after {claim.delivery.attempts} attempts: {why}"
@@ -212,6 +223,7 @@ class Claims:
         return {"state": "pending", "not_before": now + pause, "error": self._hide(why)}
 
     def _unsure(self, claim: Claim, why: str, now: int) -> dict[str, Any]:
+        """Return the outbox column values for an attempt that may have arrived: resend it, look it up, or hold it."""
         if self._ways.when_unsure == "repeat":
             return self._later(claim, f"it may have arrived: {why}", now=now)
         held = self._ways.when_unsure == "hold"
@@ -224,21 +236,22 @@ class Claims:
         }
 
     def _look_again(self, claim: Claim, now: int) -> int:
-        """Sooner and later again until the channel must show it; then once more, which proves it."""
+        """Return when to look a message up again: at growing intervals, and finally when the channel's lag has passed."""
         proof = claim.quiet_since + self._ways.lag.ns
         waited = max(now - claim.quiet_since, self._patience.first.ns)
         return max(min(now + waited, proof), now + 1)
 
     def _hidden(self, receipt: Receipt) -> Receipt:
-        """Without what a server may have repeated of a secret."""
+        """Return the receipt without any secrets that the server may have repeated."""
         details = {name: self._hide(value) for name, value in receipt.details.items()}
         texts = {name: self._hide(getattr(receipt, name)) for name in ("reference", "url", "note")}
         return structs.replace(receipt, **texts, details=details)
 
     @staticmethod
     def _write(connection: Connection, key: str, **values: Any) -> None:
+        """Set columns of the outbox row with this key, and increment its revision."""
         changes = ", ".join(f"{name} = :{name}" for name in values)
-        update = f"UPDATE outbox SET {changes}, revision = revision + 1 WHERE key = :key"  # noqa: S608  # our own names
+        update = f"UPDATE outbox SET {changes}, revision = revision + 1 WHERE key = :key"  # noqa: S608  # column names are ours
         sql.execute(connection, update, key=key, **values)
 
 
@@ -246,14 +259,16 @@ _DIED: Final = "it may have arrived: its sender ({}) crashed or timed out"
 
 
 def _first(error: str) -> str:
-    """Why it is not known whether it arrived, without what was said of looking for it."""
+    """Return a delivery's error text without the part that later lookups appended."""
     return error.partition("; it ")[0]
 
 
 def _row(connection: Connection, key: str, *, locked: bool = False) -> Row:
+    """Fetch the outbox row with this key, optionally locking it until the transaction ends."""
     lock = sql.locking(connection) if locked else ""
     return sql.rows(connection, _BY_KEY + lock, key=key)[0]
 
 
 def _thread(connection: Connection, row: Row) -> tuple[Delivery, ...]:
+    """Fetch the delivered notifications of an outbox row's channel and thread, oldest first."""
     return tuple(map(delivery_in, sql.rows(connection, _DELIVERED, channel=row["channel"], thread=row["thread"])))

@@ -1,6 +1,7 @@
-"""One cause in many clusters: it is told once, and it is over when each cluster that showed it is clean.
+"""The check that a failure cause has recovered in every cluster in which it occurred.
 
-Passes in other clusters say nothing about the one that fails. Pure but for the questions to history.
+A cause in many clusters is reported once. Passes in other clusters prove nothing about a cluster that fails. The only I/O is
+queries to the history.
 """
 
 from __future__ import annotations
@@ -19,11 +20,11 @@ from meshkit_chaos.history.model import Ask, HistoryReader
 from meshkit_chaos.judge.verdict import VerdictName
 
 _FAILURES: Final = (10, 5000)
-"""How many failures are read, first and at most. A cluster that is not clean yet is nearly always among the newest few."""
+"""How many failures to read, first and at most. A cluster that still fails is nearly always among the newest few."""
 
 
 def others_are_clean(history: HistoryReader, around: CauseHistory, members: Sequence[Cause], *, branch: str, row: int) -> bool:
-    """Whether every other cluster that showed one of these causes has had ``row`` clean results since, or is gone."""
+    """Return whether each other cluster with these causes has since had ``streak`` clean results, or is retired."""
     subject = {"branch": branch} if branch not in ("", SHARED) else {}
     for cause in members:
         names = (cause.scenario, *(was for was, now in around.former.items() if now == cause.scenario))
@@ -32,7 +33,7 @@ def others_are_clean(history: HistoryReader, around: CauseHistory, members: Sequ
             line = tuple(one for one in renamed(found, around.former) if one.environment_class == cause.environment_class)
             if not line or line[0].at < around.invocation.at - GONE.ns:
                 continue
-            if not around.cluster and seen_once(line):  # it was thrown away, and those that came after it have counted
+            if not around.cluster and seen_once(line):  # a temporary cluster: its successors were counted
                 continue
             there = {(cause.scenario, cause.environment_class): line}
             if clean_row(replace(around, line=there, every=there), [cause], branch) < row:
@@ -41,7 +42,7 @@ def others_are_clean(history: HistoryReader, around: CauseHistory, members: Sequ
 
 
 def _showing(history: HistoryReader, around: CauseHistory, cause: Cause, ask: Ask) -> Iterator[str]:
-    """The other clusters in which it showed, the latest first."""
+    """Yield the other clusters in which a failure cause occurred, the most recent first."""
     verdicts: tuple[VerdictName, ...] = ("inconclusive", "invalid", "not-run") if cause.kind in UNPROVEN else ("fail",)
     seen = {"", cluster_of(around.invocation)}
     for newest in _FAILURES:

@@ -1,7 +1,7 @@
-"""An invocation, earlier results and earlier messages → what to send now, to which channel, and why.
+"""The decision of which notifications to send for an invocation's results, to which channels, and why.
 
-Takes values and a history to ask; gives actions, the loudest first. The same inputs give the same actions with the same keys,
-and what was decided once is not decided again: an invocation that is decided twice, or that grew, adds only what is new. Pure.
+The same inputs give the same notifications with the same keys. A notification is never decided twice, so processing an
+invocation again, or after it gained results, adds only what is new.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from meshkit_chaos.slo import Duration
 
 _HALF_DAY = timedelta(hours=12)
 DIRTY_AGAIN = Duration.parse("1d")
-"""The shortest time between two messages about an environment class that is left dirty again and again."""
+"""The shortest time between two messages about an environment class that is repeatedly left dirty."""
 
 
 def decide(
@@ -39,10 +39,10 @@ def decide(
     routing: Routing,
     now: int,
 ) -> tuple[Action, ...]:
-    """All actions that one invocation gives rise to.
+    """Return the new notifications to send for one invocation, urgent ones first.
 
-    ``scenarios`` are its results; ``history`` may hold them already. ``deliveries``: what was decided before, in any order.
-    What is superseded may be left out, unless it tells of this very invocation. ``now``: wall-clock ns.
+    ``scenarios``: its results, which ``history`` may already hold. ``deliveries``: the earlier notifications, in any order.
+    Superseded ones may be omitted unless they report this invocation. ``now``: wall-clock ns.
     """
     scenarios = sorted(scenarios, key=lambda one: one.scenario)
     around = cause_history(invocation, scenarios, history, nightly=routing.nightly)
@@ -64,12 +64,15 @@ def decide(
 
 
 def night_of(at: int) -> str:
-    """The day on whose morning a night ends. Days end at noon, UTC, so that no night is cut in two at midnight."""
+    """Return the ISO date of the night that contains a time (wall-clock ns), which is the date of its morning.
+
+    Nights run from noon to noon UTC, so that midnight does not split a nightly run.
+    """
     return (datetime.fromtimestamp(at // 10**9, tz=UTC) + _HALF_DAY).date().isoformat()
 
 
 def night_thread(invocation: PastInvocation) -> str:
-    """The thread in which the night of an invocation is summed up."""
+    """Return the key of the thread that holds the nightly summary for an invocation's night and branch."""
     return f"night:{night_of(invocation.at)}:{digest(invocation.subject.get('branch', ''))}"
 
 
@@ -81,7 +84,10 @@ def _night(
     *,
     former: dict[str, str],
 ) -> NightResults | None:
-    """The night that an invocation belongs to, with all of its branch; None where it is no nightly, or nobody is told of it."""
+    """Collect all invocations and results of this invocation's night and branch.
+
+    Returns None if the invocation is not a nightly run, or if no route accepts summaries.
+    """
     wanted = any("summary" in route.occasions or not route.occasions for route in routing.routes)
     if not wanted or not routing.nightly.items() <= invocation.subject.items():
         return None
@@ -106,17 +112,17 @@ def _night(
 
 
 def _night_before(night: NightResults, history: HistoryReader, former: dict[str, str]) -> dict[str, tuple[PastScenario, ...]]:
-    """The results of each scenario in the newest night before this one in which it was run on the branch."""
+    """Return each scenario's results from the most recent earlier night on which it ran on this branch."""
     first = night.invocations[0]
     branch = first.subject.get("branch", "")
     if not night.results:
         return {}
-    former = former_ids(night.results, history) | former  # other shards of the night may have renamed scenarios, too
+    former = former_ids(night.results, history) | former  # other shards may have renamed scenarios too
     names = tuple(sorted({one.scenario for one in night.results} | former.keys()))
     asked = Ask(scenarios=names, subject={"branch": branch} if branch else {}, before=first.at, newest=4)
     earlier: dict[str, list[PastScenario]] = {}
     found = history.results(asked)
-    # the last few of many clusters do not tell whether any failed
+    # With many clusters, the newest few results may miss a failure.
     bad = history.results(structs.replace(asked, verdicts=("fail",))) if any(map(cluster_of, found)) else ()
     for one in renamed(merged(found, bad), former):
         if branch_of(one) == branch:
@@ -125,6 +131,7 @@ def _night_before(night: NightResults, history: HistoryReader, former: dict[str,
 
 
 def _summary(view: ChannelView, night: NightResults, before: dict[str, tuple[PastScenario, ...]]) -> Iterator[Action]:
+    """Yield the nightly summary notification for a channel, if a route sends summaries there."""
     newest = view.around.invocation
     about = Topic(occasion="summary", scenarios=night.results, environment_class=_class(night), subject=newest.subject)
     why = reason(view.routing, view.channel, about)
@@ -150,11 +157,12 @@ def _summary(view: ChannelView, night: NightResults, before: dict[str, tuple[Pas
 
 
 def _class(night: NightResults) -> str:
+    """Return the first known environment class among a night's results, or ""."""
     return next((one.environment_class for one in night.results if one.environment_class), "")
 
 
 def _dirty(view: ChannelView, scenarios: Sequence[PastScenario]) -> Iterator[Action]:
-    """Report environments that were left dirty at once, and reported ones that are clean again."""
+    """Yield notifications for environments that were left dirty, and for reported ones that are clean again."""
     classes: dict[str, list[PastScenario]] = {}
     for one in scenarios:
         classes.setdefault(one.environment_class, []).append(one)
@@ -171,6 +179,7 @@ def _dirty(view: ChannelView, scenarios: Sequence[PastScenario]) -> Iterator[Act
 
 
 def _left_dirty(view: ChannelView, thread: Thread, cause: Cause, results: Sequence[PastScenario]) -> Iterator[Action]:
+    """Yield the notification that an environment was left dirty, or a reminder if that was already reported."""
     again = thread.open
     why = _why(view, "environment-dirty", results)
     if not why:
@@ -196,6 +205,7 @@ def _left_dirty(view: ChannelView, thread: Thread, cause: Cause, results: Sequen
 
 
 def _clean_again(view: ChannelView, thread: Thread, cause: Cause, result: PastScenario) -> Iterator[Action]:
+    """Yield the notification that a dirty environment is clean again, if a route sends it to this channel."""
     why = _why(view, "recovered", [result]) or _why(view, "environment-dirty", [result])
     if not why:
         return
@@ -217,6 +227,7 @@ def _clean_again(view: ChannelView, thread: Thread, cause: Cause, result: PastSc
 
 
 def _why(view: ChannelView, occasion: Occasion, results: Sequence[PastScenario]) -> str:
+    """Return why an event about these results is routed to the channel, or "" if no route matches."""
     about = Topic(
         occasion=occasion,
         scenarios=tuple(results),

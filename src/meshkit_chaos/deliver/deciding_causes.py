@@ -1,8 +1,9 @@
-"""Causes → the messages about them on one channel: the beginning, a change, a digest, the end. Pure.
+"""The decision of which notifications to send about failure causes: first failure, change, reminder and recovery.
 
-A thread begins loudly with the first failure, or with the n-th result in a row that proves nothing. While it goes on, one
-digest waits and is replaced by the next, so that nobody reads the same thing twice in ``digest_every``. It ends with
-``close_after`` passes in a row: a single good night is a flap until then, and only the summary tells it.
+A thread starts with an urgent message at the first failure, or at the n-th consecutive result that proves nothing. While the
+failure continues, one reminder waits in the outbox and is replaced by the next, so that users get at most one in
+``digest_every``. The thread ends after ``close_after`` consecutive passes. Until then, a single pass appears only in the
+summary.
 """
 
 from __future__ import annotations
@@ -41,7 +42,10 @@ from meshkit_chaos.history.model import HistoryReader, PastScenario
 
 @dataclass(frozen=True, kw_only=True)
 class ChannelView:
-    """One channel and one invocation. ``threads``: what was sent to the channel before. ``now``: wall-clock ns."""
+    """The inputs for deciding one channel's notifications about one invocation.
+
+    ``threads``: the channel's earlier notifications. ``now``: wall-clock ns.
+    """
 
     routing: Routing
     channel: Channel
@@ -53,32 +57,39 @@ class ChannelView:
 
     @property
     def invocation(self) -> str:
+        """The id of the invocation that notifications are being decided for."""
         return self.around.invocation.invocation
 
     @property
     def tracker(self) -> bool:
+        """Whether the channel is an issue tracker."""
         return self.channel.keeps_tickets
 
     @property
     def branch(self) -> str:
+        """The branch under which this invocation's failures are reported."""
         return self.around.branch
 
     @cached_property
     def own(self) -> dict[str, Thread]:
-        """The threads of the branch that the invocation is of."""
+        """The failure threads of this invocation's branch, by key."""
         return self.on(self.branch)
 
     @cached_property
     def of_causes(self) -> dict[str, Thread]:
-        """Without those of nights and gates, of which there are many."""
+        """The threads whose last notification reports a cause. This excludes the many nightly summaries."""
         return {key: one for key, one in self.threads.items() if one.deliveries[-1].action.causes}
 
     def on(self, branch: str) -> dict[str, Thread]:
+        """Return the failure threads of a branch, by key."""
         nightly, kept = self.around.nightly, self.around.kept
         return {key: one for key, one in self.of_causes.items() if is_on(one, branch, nightly=nightly, kept=kept)}
 
     def thread_of(self, cause: Cause) -> Thread:
-        """The thread of a cause on this branch, by what it tells of: its key may be older than its name. Else a new one."""
+        """Return the thread of a failure cause on this branch, or a new empty thread with an unused key.
+
+        Threads are matched by their cause, because a thread's key may predate a rename of the scenario.
+        """
         found = next((one for _, one in sorted(self.own.items()) if one.causes[:1] == (cause,)), None)
         usual = [cause.key] if is_default(self.branch, self.around.nightly) else []
         keys = chain(usual, (cause.key_on(self.branch, again) for again in count()))
@@ -86,18 +97,19 @@ class ChannelView:
 
     @cached_property
     def shown(self) -> frozenset[Cause]:
+        """The failure causes that occur in this invocation."""
         return frozenset(one.cause for one in self.occurrences)
 
     @cached_property
     def known(self) -> frozenset[Cause]:
-        """Causes that were reported from this very invocation before, whatever became of the messages."""
+        """The causes that were already reported for this invocation, whether or not the messages were delivered."""
         actions = (one.action for thread in self.threads.values() for one in thread.deliveries)
         return frozenset(cause for one in actions if self.invocation in one.invocations for cause in one.causes)
 
     def reason(self, occasion: Occasion, occurrences: Sequence[Occurrence], *, branch: str = "") -> str:
-        """Why this goes to the channel; empty where it does not. A tracker gets all updates of its tickets.
+        """Return why an event is routed to this channel, or "" if it is not. A tracker gets all updates of its tickets.
 
-        ``branch``: the branch that it is about, if that is not the invocation's.
+        ``branch``: the branch that the event is about, if it is not the invocation's.
         """
         about = Topic(
             occasion=occasion,
@@ -112,7 +124,7 @@ class ChannelView:
 
 
 def decide_causes(view: ChannelView) -> Iterator[Action]:
-    """All messages to one channel about the causes of one invocation."""
+    """Yield all notifications for one channel about new, ongoing, changed and recovered failures in an invocation."""
     going_on, joining, fresh = _assigned(view)
     for key in sorted({*going_on, *joining}):
         thread = view.threads[key]
@@ -130,10 +142,10 @@ def decide_causes(view: ChannelView) -> Iterator[Action]:
 
 
 def _assigned(view: ChannelView) -> tuple[dict[str, list[Occurrence]], dict[str, list[Occurrence]], list[Occurrence]]:
-    """The occurrences that a thread reports already, those that join a thread, and those that are new.
+    """Split an invocation's failures into those that a thread already reports, those that join one, and new ones.
 
-    On a branch that is reported together with others, a cause is not new if any branch has an open thread about it.
-    A tag is a release, so its failure is always reported.
+    The first two groups are keyed by thread. On a branch that is reported together with others, a cause is not new if any
+    branch has an open thread about it. A tag is a release, so its failure is always reported.
     """
     going_on: dict[str, list[Occurrence]] = {}
     joining: dict[str, list[Occurrence]] = {}
@@ -161,7 +173,7 @@ def _assigned(view: ChannelView) -> tuple[dict[str, list[Occurrence]], dict[str,
 
 
 def _first_of_tag(view: ChannelView, occurrence: Occurrence) -> bool:
-    """Whether a tag shows a missed objective for the first time."""
+    """Return whether this is the first time that the tested git tag misses this objective."""
     tag = view.around.invocation.subject.get("tag")
     if view.branch != SHARED or not tag or occurrence.cause.kind in UNPROVEN or occurrence.cause in view.known:
         return False
@@ -170,7 +182,10 @@ def _first_of_tag(view: ChannelView, occurrence: Occurrence) -> bool:
 
 
 def _is_back(view: ChannelView, thread: Thread, occurrence: Occurrence) -> bool:
-    """Whether a cause was over, although another one kept the thread open, such as that of a deleted scenario."""
+    """Return whether a cause had recovered and is back, while another cause kept its thread open.
+
+    The other cause may belong to a deleted scenario, for example.
+    """
     if len(thread.members) < 2 or view.branch == SHARED or cluster_of(occurrence.result) or occurrence.cause in view.known:
         return False
     news = occurrence.result.at > thread.failed_at and occurrence.cause.kind not in UNPROVEN
@@ -178,7 +193,10 @@ def _is_back(view: ChannelView, thread: Thread, occurrence: Occurrence) -> bool:
 
 
 def _moved(view: ChannelView, thread: Thread, occurrence: Occurrence) -> bool:
-    """Whether the scenario failed in another way before, and no longer does. A result that proves nothing cannot show that."""
+    """Return whether the scenario now fails in a different way, and the thread's causes no longer occur.
+
+    A result that proves nothing cannot show that.
+    """
     if occurrence.cause.kind in UNPROVEN:
         return False
     same = (occurrence.cause.scenario, occurrence.cause.environment_class) in thread.scopes
@@ -187,10 +205,12 @@ def _moved(view: ChannelView, thread: Thread, occurrence: Occurrence) -> bool:
 
 
 def _joins(thread: Thread, occurrence: Occurrence) -> bool:
+    """Return whether a failure belongs to the storm (group of related failures) that a thread reports."""
     return thread.shared is not None and belongs(occurrence, thread.shared)
 
 
 def _begun(view: ChannelView, storm: Storm) -> Iterator[Action]:
+    """Yield the first notification about a new failure or group of failures, unless it is already reported."""
     why = view.reason("first-failure", storm.occurrences)
     thread = view.thread_of(storm.cause)
     of_new_tag = not storm.cause.storm and _first_of_tag(view, storm.occurrences[0])
@@ -214,7 +234,7 @@ def _begun(view: ChannelView, storm: Storm) -> Iterator[Action]:
 
 
 def _reopened(view: ChannelView, thread: Thread) -> int:
-    """How often the thread came back soon after it was solved, if it begins again now."""
+    """Return how often in a row the failure has returned soon after it was resolved, counting a return now."""
     last = thread.last
     if last is None or last.occasion != "recovered":
         return 0
@@ -223,10 +243,12 @@ def _reopened(view: ChannelView, thread: Thread) -> int:
 
 
 def _flaps(view: ChannelView, reopened: int) -> bool:
+    """Return whether a failure has returned so often that its ticket is no longer closed automatically."""
     return reopened >= view.routing.rules.flapping_after
 
 
 def _changed(view: ChannelView, thread: Thread, occurrences: Sequence[Occurrence]) -> Iterator[Action]:
+    """Yield the notification that an open thread's failure has changed or gained further causes."""
     why = view.reason("changed", occurrences)
     if not why:
         return
@@ -249,6 +271,7 @@ def _changed(view: ChannelView, thread: Thread, occurrences: Sequence[Occurrence
 
 
 def _still(view: ChannelView, thread: Thread, occurrences: Sequence[Occurrence]) -> Iterator[Action]:
+    """Yield a reminder that a failure continues, scheduled for the next time that a reminder is due."""
     why = view.reason("still-failing", occurrences)
     news = any(one.result.at > thread.failed_at for one in occurrences)
     if not why or not news or thread.covers(view.invocation):
@@ -277,7 +300,10 @@ def _still(view: ChannelView, thread: Thread, occurrences: Sequence[Occurrence])
 
 
 def _not_seen(view: ChannelView, thread: Thread) -> Iterator[Action]:
-    """The message for an open thread whose causes did not show: they are gone, or a waiting digest is out of date."""
+    """Yield the notification for an open thread whose causes did not occur in this invocation.
+
+    After enough consecutive passes, it reports the recovery. Before that, it replaces an outdated reminder that is waiting.
+    """
     members = thread.members
     if not thread.open or not any(_is_evidence(one, thread) for one in view.around.results):
         return
@@ -331,7 +357,7 @@ def _not_seen(view: ChannelView, thread: Thread) -> Iterator[Action]:
 
 
 def _is_evidence(result: PastScenario, thread: Thread) -> bool:
-    """Whether a result is clean of one of the thread's causes, and newer than the last reported failure."""
+    """Return whether a result is clean of one of the thread's causes, and newer than the last reported failure."""
     members = thread.scopes.get((result.scenario, result.environment_class), ())
     return result.at > thread.failed_at and any(clean(result, one) for one in members)
 
@@ -339,12 +365,14 @@ def _is_evidence(result: PastScenario, thread: Thread) -> bool:
 def _details(
     view: ChannelView, thread: Thread, cause: Cause, occurrences: Sequence[Occurrence], members: tuple[Cause, ...] = ()
 ) -> CauseDetails:
+    """Collect the data from which a message about a failure cause is built."""
     return CauseDetails(
         routing=view.routing, around=view.around, cause=cause, key=thread.key, occurrences=tuple(occurrences), members=members
     )
 
 
 def _ticket(occurrences: Sequence[Occurrence], wish: Wish, *, flapping: bool) -> Ticket:
+    """Build the issue tracker data for these failures: last failure time, owner and severity labels."""
     results = [one.result for one in occurrences]
     severities = sorted({f"severity-{one.severity}" for one in results})
     return Ticket(
@@ -373,6 +401,7 @@ def _action(
     part: str = "",
     branch: str | None = None,
 ) -> Action:
+    """Build a notification for a failure thread, with a key derived from its channel, thread, episode and turn."""
     ordinal = str(turn) + (f".{part}" if part else "")
     return Action(
         key=f"{view.channel.id}/{thread}/{episode}/{ordinal}/{occasion}",

@@ -1,7 +1,7 @@
-"""A decision of the gate, and the overrides → the messages about them. Pure.
+"""The decision of which notifications to send about the release gate and its overrides.
 
-A closed gate is reported when it closes, when other things close it, and in digests after that; an open one only where it was
-reported as closed. An override is reported once when it is used and once before it ends.
+A closed gate is reported when it closes, when it has new reasons, and in reminders after that. An open gate is reported only if
+it had been reported as closed. An override is reported once when it is used, and once before it expires.
 """
 
 from __future__ import annotations
@@ -25,12 +25,12 @@ from meshkit_chaos.gate.overrides import Override, Overrides
 from meshkit_chaos.history.model import Ask, HistoryReader, PastScenario
 
 LINE = ("version", "branch")
-"""Keys of the subject that separate lines of releases. Each line has one thread about the gate for its newest build."""
+"""The subject labels that identify a release line. Each line has one gate thread for its newest build."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _GateView:
-    """One channel while messages about the gate are decided. ``scenarios``: what history knows of each, by its id."""
+    """The inputs for deciding one channel's gate notifications. ``scenarios``: a stored result for each scenario id."""
 
     routing: Routing
     channel: Channel
@@ -38,10 +38,11 @@ class _GateView:
     now: int
 
     def known(self, names: Iterable[str]) -> list[PastScenario]:
+        """Return the stored result of each named scenario, skipping duplicates and unknown names."""
         return [self.scenarios[name] for name in dict.fromkeys(names) if name in self.scenarios]
 
     def reason(self, occasion: Occasion, about: Sequence[PastScenario], subject: Mapping[str, str]) -> str:
-        """Why this goes here; empty where it does not."""
+        """Return why a gate event is routed to this channel, or "" if no route matches."""
         known = next((one.environment_class for one in about if one.environment_class), "")
         named = Topic(occasion=occasion, scenarios=tuple(about), environment_class=known, subject=dict(subject))
         return reason(self.routing, self.channel, named)
@@ -50,7 +51,7 @@ class _GateView:
 def decide_gate(
     decision: Decision, *, history: HistoryReader, deliveries: Sequence[Delivery], routing: Routing, now: int
 ) -> tuple[Action, ...]:
-    """All actions that one decision gives rise to. Arguments as those of ``deciding.decide``."""
+    """Return the new notifications to send for a gate decision. See ``decide_notifications`` for the arguments."""
     found: list[Action] = []
     blocking = tuple(dict.fromkeys(item.scenario for item in decision.items if item.blocks and item.scenario))
     former = former_ids(history.results(Ask(scenarios=blocking, newest=1, invalidated=True)), history) if blocking else {}
@@ -63,18 +64,23 @@ def decide_gate(
 
 
 def _everywhere(history: HistoryReader, routing: Routing, *, now: int) -> Iterator[_GateView]:
+    """Yield a gate notification context for each configured channel."""
     scenarios = {one.scenario: one for one in history.known()}
     for channel in routing.channels:
         yield _GateView(routing=routing, channel=channel, scenarios=scenarios, now=now)
 
 
 def _new(found: Iterable[Action], deliveries: Iterable[Delivery]) -> tuple[Action, ...]:
+    """Return the notifications whose keys are not among the existing deliveries."""
     known = {one.action.key for one in deliveries}
     return tuple(one for one in found if one.key not in known)
 
 
 def _threads_of(decision: Decision, known: dict[str, Thread]) -> list[Thread]:
-    """The thread of the policy and the line of releases. An open gate also ends the other spellings of that line."""
+    """Return the threads in which to report a gate decision, normally the one of its policy and release line.
+
+    An open gate also ends the threads of other spellings of that line, such as the one without a branch.
+    """
     version, branch = (({"branch": decision.branch} | decision.subject).get(key, "") for key in LINE)
     branches = dict.fromkeys((branch, *(("", decision.default_branch) if decision.default_branch else ())))
     lines = product(dict.fromkeys((version, "" if decision.open else version)), branches)
@@ -89,21 +95,26 @@ def _threads_of(decision: Decision, known: dict[str, Thread]) -> list[Thread]:
 
 
 def _is_closed(thread: Thread) -> bool:
+    """Return whether the thread's last notification reported a closed gate."""
     return thread.last is not None and thread.last.occasion == "gate-blocked"
 
 
 def _routed(decision: Decision) -> dict[str, str]:
-    """The subject that routes see. It has the build's branch, even if the command line did not name one."""
+    """Return the subject labels to match routes against, with the build's branch even if the command did not name it."""
     branch = decision.branch or decision.default_branch
     return decision.subject | ({"branch": branch} if branch else {})
 
 
 def _age(decision: Decision) -> tuple[int, int]:
+    """Return the commit time and the newest test time of a gate decision's build, by which builds are ordered."""
     return decision.committed, max((item.at or 0 for item in decision.items), default=0)
 
 
 def _is_of_older_build(decision: Decision, thread: Thread) -> bool:
-    """Releasing yesterday's build says nothing about today's, so a decision on an older build has a thread of its own."""
+    """Return whether a gate decision is about an older build than the thread's last notification.
+
+    Releasing yesterday's build proves nothing about today's, so such a decision gets its own thread.
+    """
     if thread.last is None:
         return False
     (committed, tested), (last_committed, last_tested) = _age(decision), thread.last.build
@@ -113,8 +124,9 @@ def _is_of_older_build(decision: Decision, thread: Thread) -> bool:
 
 
 def _gate(view: _GateView, thread: Thread, decision: Decision) -> Iterator[Action]:
+    """Yield the notification that the gate has closed, is still closed or has reopened, if one is due in this thread."""
     if decision.at < max((one.action.as_of for one in thread.deliveries), default=0):
-        return  # a later decision was told: what an older one says is over
+        return  # a newer decision was already reported
     closed = _is_closed(thread)
     blocking = view.known(item.scenario for item in decision.items if item.blocks)
     occasion: Occasion = "gate-opened" if decision.open else "gate-blocked"
@@ -145,13 +157,14 @@ def _gate(view: _GateView, thread: Thread, decision: Decision) -> Iterator[Actio
 
 
 def _what(decision: Decision, *, closed: bool) -> str:
+    """Return a phrase that states whether the gate closed, is still closed, or is open again."""
     if decision.open:
         return "the gate is open again"
     return "the gate is still closed, with new reasons or as a reminder" if closed else "the gate is closed"
 
 
 def _causes(decision: Decision) -> tuple[Cause, ...]:
-    """What blocks, without any number or sentence: by this, the same blocking is known again."""
+    """Return the reasons that block the gate as causes, without measured values, so that repeats are recognised."""
     return tuple(
         sorted(
             {
@@ -171,9 +184,9 @@ def _causes(decision: Decision) -> tuple[Cause, ...]:
 
 
 def _news(view: _GateView, thread: Thread, causes: tuple[Cause, ...]) -> bool:
-    """Whether something blocks that was not reported yet, or the last message is old. Fewer reasons are no news.
+    """Return whether a closed gate has an unreported blocking reason, or a reminder is due.
 
-    What the channel refused, nobody received, unless a person gave it up.
+    A reason that went away is not reported. A message that the channel rejected counts as unreported, unless a user dropped it.
     """
     if thread.valid and thread.valid[-1].state == "dead" and thread.valid[-1].receipt is None:
         return True
@@ -185,7 +198,8 @@ def _news(view: _GateView, thread: Thread, causes: tuple[Cause, ...]) -> bool:
 
 
 def _used(view: _GateView, decision: Decision) -> Iterator[Action]:
-    for use in decision.overrides if decision.open else ():  # while the gate is closed, an override has let nothing through
+    """Yield a notification for each override that the open gate decision relied on."""
+    for use in decision.overrides if decision.open else ():  # a closed gate has let nothing through
         why = view.reason("override-used", view.known([use.scenario]), _routed(decision))
         if not use.refusal and why:
             message = override_used(view.routing, decision, use)
@@ -196,7 +210,7 @@ def _used(view: _GateView, decision: Decision) -> Iterator[Action]:
 def decide_overrides(
     overrides: Overrides, *, history: HistoryReader, deliveries: Sequence[Delivery], routing: Routing, now: int
 ) -> tuple[Action, ...]:
-    """Messages about overrides that end soon: one for each override and channel."""
+    """Return new notifications about overrides that expire soon, one for each override and channel."""
     in_force = [one for one in overrides.entries if one.id not in overrides.revoked]
     soon = [one for one in in_force if now < one.expires <= now + routing.rules.expiring_within.ns]
     soon = [one for one in soon if not any(_renews(other, one) for other in in_force)]
@@ -211,12 +225,13 @@ def decide_overrides(
 
 
 def _renews(later: Override, earlier: Override) -> bool:
+    """Return whether ``later`` extends the override ``earlier``: it covers the same failure and expires later."""
     same = all(getattr(later, key) == getattr(earlier, key) for key in ("scenario", "objective", "subject"))
     return same and later.expires > earlier.expires and (later.accept.within is None) == (earlier.accept.within is None)
 
 
 def _once(view: _GateView, override: tuple[str, str], occasion: Occasion, *, message: Message, why: str) -> Action:
-    """A message about an override (its name and digest) that is sent once and never again."""
+    """Build a notification about an override, given as its id and digest, with a key that is sent only once."""
     thread = f"override:{override[0]}"
     return Action(
         key=f"{view.channel.id}/{thread}/{override[1][:16]}/{occasion}",

@@ -1,6 +1,7 @@
-"""The nightly that did not come: it cannot tell by itself, so a watch asks the policy's schedule and history. Pure.
+"""The decision of which notifications to send when a scheduled nightly run is missing.
 
-The first missing one is reported at once, with mentions; further ones in a digest. When one comes again, that is reported, too.
+A run that never starts cannot report itself, so the policy's schedule is compared with the history. The first missing run is
+reported at once, with mentions, and further ones in reminders. The next run that arrives is also reported.
 """
 
 from __future__ import annotations
@@ -27,7 +28,10 @@ from meshkit_chaos.judge.phrases import listed
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _NightlyView:
-    """One channel, and the nightly that was expected at ``at`` (as ``now`` in wall-clock ns). ``silent``: clusters."""
+    """The inputs for deciding one channel's notifications about the nightly run that was scheduled for ``at``.
+
+    ``at`` and ``now`` are wall-clock ns. ``silent``: the clusters that did not report.
+    """
 
     routing: Routing
     channel: Channel
@@ -40,13 +44,14 @@ class _NightlyView:
 
     @property
     def reason(self) -> str:
+        """The reason why a missing nightly run is routed to this channel, or "" if no route matches."""
         subjects = ({}, *({"branch": name} for name in self.nightly.branches))
         topics = (Topic(occasion="nightly-missing", subject=one | self.nightly.subject) for one in subjects)
         return next(filter(None, (reason(self.routing, self.channel, topic) for topic in topics)), "")
 
 
 def nightly_standing(nightly: Nightly, *, history: HistoryReader, deliveries: Sequence[Delivery], now: int) -> str:
-    """A sentence that says whether the last scheduled nightly came, and when people were notified if it did not."""
+    """Return a sentence that states whether the last scheduled nightly run is missing, and when that was reported."""
     at = expected(nightly, now=now)
     came = _arrived(nightly, at, history, now=now) if at is not None else []
     silent = silent_clusters(nightly, came)
@@ -64,7 +69,10 @@ def nightly_standing(nightly: Nightly, *, history: HistoryReader, deliveries: Se
 def decide_nightly(
     nightly: Nightly, *, history: HistoryReader, deliveries: Sequence[Delivery], routing: Routing, now: int
 ) -> tuple[Action, ...]:
-    """The messages about the last scheduled nightly. Arguments as those of ``deciding.decide``."""
+    """Return new notifications that the last scheduled nightly run is missing, or is reporting again.
+
+    See ``decide_notifications`` for the arguments.
+    """
     at = expected(nightly, now=now)
     if at is None:
         return ()
@@ -82,11 +90,15 @@ def decide_nightly(
 
 
 def _arrived(nightly: Nightly, at: int, history: HistoryReader, *, now: int) -> list[PastInvocation]:
+    """Return the nightly invocations in the history that started between about the scheduled time and now."""
     return [one for one in history.invocations(since=at - SLACK.ns, before=now + 1) if nightly.counts(one.subject)]
 
 
 def _cause(nightly: Nightly, *, in_part: bool) -> Cause:
-    """Silent clusters have a thread of their own, so that a night without any is still told at once."""
+    """Return the failure cause for a missing nightly run. ``partial`` means that only some clusters are missing.
+
+    Missing clusters have their own thread, so that a completely missing run is still reported at once.
+    """
     pairs = " ".join(f"{key}={value}" for key, value in sorted(nightly.subject.items()))
     return Cause(
         kind="nightly-missing",
@@ -95,6 +107,7 @@ def _cause(nightly: Nightly, *, in_part: bool) -> Cause:
 
 
 def _missing(view: _NightlyView, history: HistoryReader) -> Iterator[Action]:
+    """Yield the notification or reminder that the nightly run is missing, unless this run was already reported."""
     if view.thread.failed_at == view.at:
         return
     again = view.thread.open
@@ -108,6 +121,7 @@ def _missing(view: _NightlyView, history: HistoryReader) -> Iterator[Action]:
 
 
 def _came(view: _NightlyView, came: Sequence[PastInvocation]) -> Iterator[Action]:
+    """Yield the notification that the nightly run is reporting again, if it had been reported as missing."""
     if not view.thread.open:
         return
     newest = max(came, key=lambda one: one.at)
@@ -119,6 +133,7 @@ def _came(view: _NightlyView, came: Sequence[PastInvocation]) -> Iterator[Action
 def _action(
     view: _NightlyView, occasion: Occasion, *, message: Message, why: str, ticket: Ticket, not_before: int = 0
 ) -> Iterator[Action]:
+    """Yield a notification in the thread about the missing nightly run, if a route sends it to this channel."""
     begins = occasion == "nightly-missing"
     episode, turn = (view.thread.episode + 1, 0) if begins else (view.thread.episode, view.thread.turn)
     if not view.reason:

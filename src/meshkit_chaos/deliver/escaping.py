@@ -1,7 +1,7 @@
-"""Hostile text made plain: what every channel does to a text before its own escaping. Pure.
+"""Sanitisation and truncation of untrusted text, which every channel applies before its own escaping.
 
-Takes any text; gives one that holds no control characters, no lone surrogates, and nothing that turns the reading direction of
-what stands around it. Lengths are counted in UTF-16 units, as the browsers and services that cut texts count them.
+The result has no control characters, lone surrogates or bidirectional overrides. Lengths are in UTF-16 units, as browsers and
+chat services count them.
 """
 
 from __future__ import annotations
@@ -19,35 +19,34 @@ _SURROGATES: Final = re.compile("[\ud800-\udfff\ufffe\uffff]")
 _WEB: Final = re.compile(
     r"https?://(?:[a-z0-9.-]+|\[[0-9a-f:.]+\])(?::[0-9]{1,5})?(?:[/?#][!#-;=?-\[\]_a-z~]*)?", re.IGNORECASE | re.ASCII
 )
-"""Without a password before the host, and without what would end an attribute or a link: quotes, brackets, blanks."""
+"""An HTTP or HTTPS URL without credentials, and without quotes or spaces that could end an attribute or a link."""
 _UNREAD: Final = 4
-"""How many times the room is read of a text that is longer; the rest of an endless text is ignored."""
+"""The multiple of the length limit that is read from a long text. The rest is ignored."""
 
 
 def plain(text: str) -> str:
-    """Lines stay lines; what cannot be seen goes; what is no character becomes a replacement character."""
+    """Remove control and invisible characters, normalise line breaks, and replace invalid code points."""
     text = _BREAKS.sub("\n", text).replace("\t", " ")
     return _SURROGATES.sub("\N{REPLACEMENT CHARACTER}", _BARRED.sub(lambda found: found[1] or "", text))
 
 
 def one_line(text: str, room: int) -> str:
-    """On one line, no longer than ``room``."""
+    """Sanitise text, join it into one line, and truncate it to ``limit`` UTF-16 units."""
     return cut(" ".join(plain(text[: room * _UNREAD]).split()), room, more=len(text) > room * _UNREAD)
 
 
 def few_lines(text: str, room: int) -> str:
-    """Lines without blank ones, no longer than ``room``."""
+    """Sanitise text, remove its blank lines, and truncate it to ``limit`` UTF-16 units."""
     lines = (" ".join(line.split()) for line in plain(text[: room * _UNREAD]).split("\n"))
     return cut("\n".join(line for line in lines if line), room, more=len(text) > room * _UNREAD)
 
 
 def width(text: str) -> int:
-    """How long a text is in UTF-16 units."""
     return len(text.encode("utf-16-le", "surrogatepass")) // 2
 
 
 def cut(text: str, room: int, *, more: bool = False) -> str:
-    """The beginning of a text that is too long, with an ellipsis; ``more``: something of it was left out already."""
+    """Truncate text to ``limit`` UTF-16 units, ending in an ellipsis. ``incomplete`` forces the ellipsis."""
     if width(text) <= room and not more:
         return text
     taken, used = 0, 1
@@ -60,5 +59,8 @@ def cut(text: str, room: int, *, more: bool = False) -> str:
 
 
 def web_address(url: str, room: int = 2000) -> str:
-    """The address if it is one of http or https that can be linked to, else nothing. A cut one would lead elsewhere."""
+    """Return the URL if it is a safe HTTP or HTTPS link within the limit, and otherwise "".
+
+    A long URL is not truncated, because it would then lead elsewhere.
+    """
     return url if len(url) <= room and _WEB.fullmatch(url) else ""

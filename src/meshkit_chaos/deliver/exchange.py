@@ -1,13 +1,13 @@
-"""One request to a chat, tracker or webhook over HTTP, tried once: a whole answer, or which kind of failure it was.
+"""The HTTP client for notification channels, which makes one attempt per request and classifies any failure.
 
-Takes a method, an address and a body; gives ``Reply`` for a 2xx status (and for statuses that the caller wants to see), else
-what a sender answers: ``Again`` where it surely did not arrive, ``Unsure`` where it may have, ``Refused`` where it never will.
-The time limit is of everything, from the name's resolution to the last byte. Every call has a connection of its own: a kept one
-that the server closes just then would leave us unsure for nothing. Nothing that a server does gets out of here as an exception,
-and no secret as text; an address is only ever named by its host.
+A 2xx status, or one that the caller allows, gives a ``Reply``. Anything else gives ``RetryLater`` if the request certainly did
+not arrive, ``MaybeDelivered`` if it may have, or ``Rejected`` if it never will. The timeout covers everything from DNS
+resolution to the last byte. Each request has its own connection, because a server that closes a reused one would make the
+outcome unknown. No server behaviour raises an exception, error texts contain no secrets, and a URL is named only by its host.
 
-A 2xx ``Reply`` is not yet a delivery, because login pages, proxies and some services answer 200 without doing anything. The
-caller checks for its service's documented success response, and describes any other with ``HttpExchange.unexpected``.
+A 2xx ``Reply`` is not yet a delivery, because login pages, proxies and some services respond with 200 without doing anything.
+The caller checks for its service's documented success response, and describes any other with
+``ChannelHttpClient.describe_unexpected``.
 """
 
 from __future__ import annotations
@@ -40,7 +40,10 @@ LARGEST_ANSWER: Final = 4 * 2**20
 _LONGEST_QUOTE: Final = 300
 _LONGEST_WAIT_S: Final = 24 * 3600
 _CONNECTING: Final = 0.9
-"""The share of the time in which a connection must stand: the client closes what it gave up itself, not what was cancelled."""
+"""The share of the timeout that is allowed for connecting.
+
+It is below 1 because the client closes a connection attempt that it timed out itself, but not one that was cancelled.
+"""
 _SECONDARY_WAIT: Final = Duration(60 * 10**9)
 """GitHub: "if the retry-after header is not present … wait for at least one minute" (best practices for the REST API)."""
 _SAFE: Final = frozenset({"GET", "HEAD"})
@@ -51,7 +54,7 @@ _T = TypeVar("_T")
 
 
 class Reply(Struct, frozen=True, kw_only=True):
-    """An answer. Header names are in small letters. ``broken``: why the body is not whole, where it is not."""
+    """An HTTP response, with lower-case header names. ``broken`` explains why the body is incomplete, if it is."""
 
     status: int
     headers: dict[str, str] = {}
@@ -59,28 +62,32 @@ class Reply(Struct, frozen=True, kw_only=True):
     broken: str = ""
 
     def document(self) -> Any | None:
-        """The body as JSON, or None where it is none, or not whole."""
+        """Return the body parsed as JSON, or None if it is incomplete or not JSON."""
         try:
             return None if self.broken else json_text.loads(self.body)
         except (ValueError, RecursionError):
             return None
 
     def has_body(self, expected: bytes) -> bool:
-        """Whether the body is complete and equals ``expected``, apart from surrounding whitespace."""
+        """Return whether the body is complete and equals ``expected``, apart from surrounding whitespace."""
         return not self.broken and self.body.strip() == expected
 
     def is_html_page(self) -> bool:
-        """Whether the body is a web page. Content-Type is ignored: Slack and many frameworks label a plain "ok" as HTML."""
+        """Return whether the body is a web page.
+
+        Content-Type is ignored, because Slack and many frameworks label a plain "ok" as HTML.
+        """
         start = self.body[:4096].removeprefix(codecs.BOM_UTF8).lstrip()
         return start.startswith(b"<") and _HTML_PAGE.search(start) is not None
 
 
 Answered = Reply | Again | Unsure | Refused
+"""An HTTP response, or the failure outcome of the request."""
 
 
 @dataclass(slots=True)
 class _Progress:
-    """How far a request got. ``refused``: why a proxy will never let it through."""
+    """The progress of one HTTP request. ``rejection`` is set if a proxy will never let it through."""
 
     passage: Passage
     reply: Reply | None = None
@@ -89,7 +96,7 @@ class _Progress:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class HttpExchange:
-    """Asks one channel's server. ``clock`` is for ``Retry-After`` given as a date."""
+    """An HTTP client for one channel's server. ``clock`` is used for a ``Retry-After`` that is given as a date."""
 
     secrets: SourceSecrets
     clock: Clock
@@ -108,9 +115,10 @@ class HttpExchange:
         headers: Mapping[str, str] | None = None,
         seen: Collection[int] = (),
     ) -> Answered:
-        """Try once. ``json`` or ``content`` is the body; ``seen``: statuses beside 2xx that the caller tells apart itself.
+        """Send one HTTP request without retrying, and return the response or a failure outcome.
 
-        A ``GET`` changes nothing, so it is never ``Unsure``: what failed may be asked again.
+        ``json`` or ``content`` is the body. ``allowed``: the statuses besides 2xx that the caller handles itself. A ``GET``
+        changes nothing, so its failure is never ``MaybeDelivered``.
         """
         if json is not None:
             content = json_bytes(json)
@@ -136,7 +144,7 @@ class HttpExchange:
         return reply if reply.status in seen or 200 <= reply.status < 300 else self.judged(reply, method=method)
 
     async def _tried(self, request: httpx2.Request, progress: _Progress) -> str:
-        """Do it; why it did not go to its end, or nothing."""
+        """Send a request within the timeout, storing the response in ``progress``. Return an error text, or ""."""
         limit = self.timeout.seconds
         within = httpx2.Timeout(None, connect=limit * _CONNECTING)
         try:
@@ -156,17 +164,17 @@ class HttpExchange:
             if isinstance(refused, httpx2.ProxyError) and not _for_now(refused):
                 progress.refused = Refused(why=why, hint=PROXY_HINT)
             return why
-        except Exception as broken:  # noqa: BLE001  # whatever a server makes of the exchange, it is an answer that is missing
+        except Exception as broken:  # noqa: BLE001  # any error means no usable response
             return f"the connection failed: {self.quoted(_said(broken))}"
 
     def _nothing(self, failure: str, *, method: str, begun: bool) -> Again | Unsure:
-        """There is no answer. Before anything was sent, it surely did not arrive."""
+        """Return ``RetryLater`` if the method is safe or nothing was sent yet, and otherwise ``MaybeDelivered``."""
         if method in _SAFE or not begun:
             return Again(why=failure)
         return Unsure(why=failure)
 
     def judged(self, reply: Reply, *, method: str) -> Again | Unsure | Refused:
-        """What an answer that is no success means."""
+        """Convert an unsuccessful HTTP response to a retry, an unknown outcome or a rejection."""
         status = reply.status
         why = f"responded with status {status}: {self.said(reply)}"
         wait = self.wait(reply)
@@ -190,7 +198,7 @@ class HttpExchange:
         return f"{start}: an HTML page{titled} (check the URL, and whether a login page or a proxy is in front of the service)"
 
     def wait(self, reply: Reply) -> Duration | None:
-        """How long the answer asks to wait: ``Retry-After`` in seconds or as a date, or GitHub's limit that is used up."""
+        """Return the delay that a response requests in ``Retry-After`` or GitHub's rate limit headers, or None."""
         header, reset = reply.headers.get("retry-after", "").strip(), reply.headers.get("x-ratelimit-reset", "")
         seconds = retry_after_seconds(header, self.clock)
         if not header and reply.headers.get("x-ratelimit-remaining") == "0" and re.fullmatch(r"[0-9]{1,12}", reset):
@@ -198,7 +206,7 @@ class HttpExchange:
         return None if seconds is None else Duration.of_seconds(min(seconds, _LONGEST_WAIT_S))
 
     def said(self, reply: Reply) -> str:
-        """An error's own words, where the body is of a form that servers use."""
+        """Extract the server's error message from a response body, as one short line without secrets."""
         found = reply.document()
         if isinstance(found, dict):
             for name in ("message", "error", "errorMessages", "errors", "detail"):
@@ -207,7 +215,7 @@ class HttpExchange:
         return self.quoted(reply.body[:2000].decode("utf-8", errors="replace")) or "(nothing)"
 
     def quoted(self, text: str) -> str:
-        """A server's words on one line, short, and without our secrets."""
+        """Return the server's text as one short, printable line without secrets."""
         plain = " ".join(self.secrets.redacted(text).split())
         plain = "".join(character if character.isprintable() else "\N{REPLACEMENT CHARACTER}" for character in plain)
         return plain if len(plain) <= _LONGEST_QUOTE else plain[: _LONGEST_QUOTE - 1] + "…"
@@ -216,18 +224,18 @@ class HttpExchange:
 def open_exchange(
     reach: ServerReach, *, secrets: SourceSecrets, folder: Path, clock: Clock, headers: Mapping[str, str] | None = None
 ) -> HttpExchange:
-    """``folder``: what the files of ``reach.tls`` are relative to. Raises CannotRun where they cannot be used."""
+    """Create a channel's HTTP client. Raises CannotRun if the TLS files, relative to ``folder``, are unusable."""
     tls = tls_context(reach.tls, folder, of="the channel")
     return HttpExchange(secrets=secrets, clock=clock, timeout=reach.timeout, tls=tls, headers=dict(headers or {}))
 
 
 def json_bytes(document: object) -> bytes:
-    """A document as every channel is sent it: short, in UTF-8. A lone surrogate, which no text may hold, becomes ``?``."""
+    """Encode a value as compact UTF-8 JSON. A lone surrogate, which UTF-8 cannot hold, becomes ``?``."""
     return json_text.dumps(document, ensure_ascii=False, separators=(",", ":"), allow_nan=False).encode("utf-8", "replace")
 
 
 def host_of(url: str) -> str:
-    """The part of an address that may be shown: scheme, host and port."""
+    """Return the part of a URL that is safe to show: its scheme, host and port."""
     try:
         parsed = httpx2.URL(url)
         return f"{parsed.scheme}://{parsed.netloc.decode('ascii').rpartition('@')[2]}"
@@ -236,6 +244,7 @@ def host_of(url: str) -> str:
 
 
 def _address(url: str) -> httpx2.URL:
+    """Parse a URL. Raises ValueError unless it is HTTP or HTTPS, has a host, and contains no credentials."""
     parsed = httpx2.URL(url)
     if parsed.scheme not in {"http", "https"} or not parsed.host or parsed.userinfo:
         raise ValueError(f"{parsed.scheme}://{parsed.host}: expected http(s)://host without user or password")
@@ -243,11 +252,13 @@ def _address(url: str) -> httpx2.URL:
 
 
 async def _read(client: httpx2.AsyncClient, request: httpx2.Request, progress: _Progress) -> str:
+    """Send a request and stream its response, up to the size limit, into ``progress``. Return an error text, or ""."""
     response = await client.send(request, stream=True)
     headers = {name.lower(): value for name, value in response.headers.items()}
     body = bytearray()
 
     def so_far() -> Reply:
+        """Return the response with the part of the body that has been read so far."""
         return Reply(status=response.status_code, headers=headers, body=bytes(body))
 
     progress.reply = so_far()
@@ -265,24 +276,27 @@ async def _read(client: httpx2.AsyncClient, request: httpx2.Request, progress: _
 
 
 def _run(work: Coroutine[Any, Any, _T]) -> _T:
-    """Run to the end on a loop of its own. Unlike ``asyncio.run`` it waits for no thread: a hanging resolver is left behind."""
+    """Run a coroutine on a new event loop. Unlike ``asyncio.run``, do not wait for a hanging DNS resolver thread."""
     loop = asyncio.new_event_loop()
     try:
         return loop.run_until_complete(work)
     finally:
-        loop.run_until_complete(asyncio.sleep(0))  # a connection that was closed is gone one turn later
+        loop.run_until_complete(asyncio.sleep(0))  # closing a connection takes one more loop iteration
         loop.close()
 
 
 def _broken(reply: Reply, why: str) -> Reply:
+    """Return a copy of the response that records why its body is incomplete."""
     return Reply(status=reply.status, headers=reply.headers, body=reply.body, broken=why)
 
 
 def _secondary(reply: Reply) -> bool:
+    """Return whether a response reports GitHub's secondary rate limit."""
     return b"secondary rate limit" in reply.body.lower()
 
 
 def _refused(status: int, why: str) -> Refused:
+    """Return the permanent failure for a 3xx or 4xx status, with a hint on how to fix it."""
     match status:
         case 401:
             return Refused(why=why, hint="the token or password is wrong, revoked or expired: replace it")
@@ -305,11 +319,12 @@ def _refused(status: int, why: str) -> Refused:
 
 
 def _for_now(refused: httpx2.ProxyError) -> bool:
-    """Whether a proxy may let us through later: it answered a status of 5xx, or broke off."""
+    """Return whether a proxy error may pass: the proxy responded with 5xx, or dropped the connection."""
     return re.match("[1-4][0-9][0-9]", str(refused)) is None
 
 
 def _said(error: BaseException) -> str:
+    """Return an exception's message or type name. For an exception group, use its first exception."""
     while isinstance(error, BaseExceptionGroup):
         error = error.exceptions[0]
     return str(error).strip() or type(error).__name__

@@ -1,7 +1,7 @@
-"""Why each route takes what an invocation shows, or does not: what ``notify preview`` adds to the messages themselves. Pure.
+"""Explanations, for ``notify preview``, of why each route does or does not match an invocation's events.
 
-Takes the same as ``deciding.decide``, without what was told before; gives each thing that could be told, with every route's
-answer. What is quiet for now says so: no route takes it yet.
+The inputs are those of ``decide_notifications``, without the earlier notifications. An event that does not get its own message
+yet comes with the reason.
 """
 
 from __future__ import annotations
@@ -18,7 +18,10 @@ from meshkit_chaos.history.model import HistoryReader, PastInvocation, PastScena
 
 
 class Explained(Struct, frozen=True, kw_only=True):
-    """One thing that an invocation shows. ``quiet``: why only the summary mentions it; empty where it has its own message."""
+    """One event of an invocation, with the result of matching each route against it.
+
+    ``quiet``: why the event gets no message of its own; empty if it does.
+    """
 
     what: str
     occasion: Occasion
@@ -27,20 +30,21 @@ class Explained(Struct, frozen=True, kw_only=True):
 
     @property
     def untold(self) -> bool:
-        """Whether no route takes it."""
+        """Whether the event should get a message, but no route matches it."""
         return not self.quiet and not any(one.taken for one in self.matches)
 
 
 def explained(
     invocation: PastInvocation, scenarios: Sequence[PastScenario], *, history: HistoryReader, routing: Routing
 ) -> tuple[Explained, ...]:
-    """Everything that an invocation shows, as if it were seen for the first time: what is dirty, its causes, its summary."""
+    """Match every route against an invocation's events (dirty environments, failures, summary), as if all were new."""
     return tuple(_explained(invocation, sorted(scenarios, key=lambda one: one.scenario), history, routing))
 
 
 def _explained(
     invocation: PastInvocation, scenarios: Sequence[PastScenario], history: HistoryReader, routing: Routing
 ) -> Iterator[Explained]:
+    """Yield the route matches for each dirty environment, each failure cause, and the nightly summary."""
     for name in sorted({one.environment_class for one in scenarios if one.environment == "dirty"}):
         dirty = tuple(one for one in scenarios if one.environment == "dirty" and one.environment_class == name)
         yield _one(f"{name or 'an environment'} left dirty", "environment-dirty", dirty, invocation, routing)
@@ -68,6 +72,7 @@ def _one(
     *,
     quiet: str = "",
 ) -> Explained:
+    """Match every route against one event. ``quiet`` explains why the event gets no message, if it gets none."""
     known = next((one.environment_class for one in scenarios if one.environment_class), "")
     about = Topic(occasion=occasion, scenarios=scenarios, environment_class=known, subject=invocation.subject)
     return Explained(what=what, occasion=occasion, matches=matches(routing, about), quiet=quiet)

@@ -1,7 +1,7 @@
-"""The grammar of ``chaos-notify.yaml``, version 1: which keys stand where, and what each means.
+"""The pydantic models that define the keys of the routes file, ``chaos-notify.yaml``, version 1.
 
-Takes plain values; gives models that mirror the document, with defaults still open. Refuses what is not in the grammar. The
-descriptions are the source of the JSON Schema and of the reference. The keys of each channel stand in ``channels``.
+The models mirror the file, with defaults not yet filled in, and reject unknown keys. Their descriptions are the source of the
+JSON Schema and of the reference page. The keys of each channel are defined in ``channels``.
 """
 
 from __future__ import annotations
@@ -84,7 +84,7 @@ class LinksText(Strict):
 
 
 class NotifyText(Strict):
-    """Who is told what, and where tickets go."""
+    """The routes file, which defines who is notified of which events, and where tickets are opened."""
 
     version: Version = needed("The version of the file format.", examples=[1])
     project: Line = needed("The name of the project under test, as shown in messages.", examples=["MeshKit"])

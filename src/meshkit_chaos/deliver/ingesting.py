@@ -1,8 +1,7 @@
-"""Results into a history, and the messages about them into its outbox, in one transaction: both are there, or neither.
+"""Storage of results in the history, and of their notifications in the outbox, in one transaction.
 
-Takes a function that decides (pure: history, what was told so far, now → actions) and gives what it decided. Whoever decides
-holds the outbox: it sees what everybody before decided, and the results that the same transaction took in. ``rehearsed`` does
-all of it and takes it back.
+The caller supplies a pure function that decides the notifications. It runs while the outbox is locked, so it sees all earlier
+notifications and the results that the same transaction stored. ``preview_notifications`` does the same and then rolls back.
 """
 
 from __future__ import annotations
@@ -23,14 +22,18 @@ from meshkit_chaos.history.model import HistoryReader, PastInvocation, PastScena
 from meshkit_chaos.history.reading import whole_invocation
 
 Decide = Callable[[HistoryReader, Sequence[Delivery], int], tuple[Action, ...]]
-"""History, what was decided before, and now (wall-clock ns) → actions with reasons. The same again gives the same keys."""
+"""A deterministic function from the history, earlier deliveries and the time (wall-clock ns) to notifications."""
 DecideResults = Callable[[PastInvocation, tuple[PastScenario, ...]], Decide]
+"""A function that creates the ``Decider`` for an invocation and its results."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Decided:
-    """``new``: actions that were written. ``known``: those that had been, so that nothing more comes of them. ``touched``: the
-    keys of all rows that changed, also those that are replaced. ``about``: the invocations that were decided on."""
+    """The notifications that were decided, split by whether they were new to the outbox.
+
+    ``new``: the notifications that were written. ``known``: those that were already there. ``invocations``: the ids of the
+    invocations that were processed.
+    """
 
     new: tuple[Action, ...] = ()
     known: tuple[Action, ...] = ()
@@ -38,6 +41,7 @@ class Decided:
 
     @property
     def touched(self) -> frozenset[str]:
+        """The keys of all outbox rows that changed: the new notifications, and those that they replace."""
         return frozenset(key for action in self.new for key in (action.key, *action.replaces))
 
     def __add__(self, other: Decided) -> Decided:
@@ -53,10 +57,10 @@ def decide_within(
     first: bool = False,
     now: Now | None = None,
 ) -> Decided:
-    """Decide and write what was decided, in a transaction that the caller holds.
+    """Decide notifications and write them to the outbox, in a transaction that the caller holds.
 
-    ``area``: the history's ``key_area``. ``first``: the invocation is new to history, so no replaced message needs
-    to be searched for it. ``now``: another clock than the database's.
+    ``area``: the history's ``key_area``. ``is_new``: the invocation is new to the history, so superseded messages need not be
+    searched for it. ``now``: a clock to use instead of the database's.
     """
     name, night = (about.invocation, night_thread(about)) if about else ("", "")
     locked_at = deciding(connection)
@@ -72,7 +76,7 @@ def decide_within(
 
 
 def tell(history: History, decide: Decide) -> Decided:
-    """Decide by what the history knows."""
+    """Decide notifications from the stored history, and write them to the outbox in one transaction."""
     with history.database.writing() as connection:
         return decide_within(connection, decide, area=history.key_area)
 
@@ -80,13 +84,14 @@ def tell(history: History, decide: Decide) -> Decided:
 def tell_results(
     history: History, out: Path, decide: DecideResults, *, documents: Documents = no_documents
 ) -> tuple[Added, Decided]:
-    """Take in the results in a folder, and decide the messages about them. Twice is once.
+    """Add the results in a directory to the history, and enqueue their notifications. This is idempotent.
 
-    Results that were taken in before are decided all the same: perhaps no message was written for them.
+    Results that are already stored are still processed, because they may have no notifications yet.
     """
     found: list[Decided] = []
 
     def within(connection: Connection, invocation: PastInvocation, scenarios: tuple[PastScenario, ...], how: How) -> None:
+        """Enqueue the invocation's notifications in the transaction that stores its results."""
         decider = decide(invocation, scenarios)
         found[:] = [decide_within(connection, decider, area=history.key_area, about=invocation, first=how == "new")]
 
@@ -95,7 +100,7 @@ def tell_results(
 
 
 def tell_known(history: History, invocation: str, decide: DecideResults) -> Decided:
-    """Decide the messages about results that are in the history."""
+    """Decide and enqueue the notifications for an invocation that is already in the history."""
     with history.database.writing() as connection:
         known = whole_invocation(connection, invocation)
         return decide_within(connection, decide(*known), area=history.key_area, about=known[0]) if known else Decided()
@@ -104,8 +109,11 @@ def tell_known(history: History, invocation: str, decide: DecideResults) -> Deci
 def rehearsed(
     history: History, states: Sequence[Derived], known: Sequence[str], decide: DecideResults, more: Sequence[Decide] = ()
 ) -> tuple[Decided, dict[tuple[str, str], tuple[Delivery, ...]]]:
-    """As the above, for results that may not be in the history: what would be decided, and what was delivered before in each
-    thread (by channel and thread). Nothing of it stays."""
+    """Return the notifications that would be enqueued, in a transaction that is then rolled back.
+
+    ``states`` holds results that may not be in the history, and ``stored_ids`` names invocations that are. The second value
+    returned is the earlier deliveries, by channel and thread.
+    """
     decided = Decided()
     with history.database.writing() as connection:
         for state in states:
@@ -123,6 +131,7 @@ def rehearsed(
 
 
 def _threads(every: Sequence[Delivery]) -> dict[tuple[str, str], tuple[Delivery, ...]]:
+    """Group the successfully delivered notifications by channel and thread."""
     found: dict[tuple[str, str], tuple[Delivery, ...]] = {}
     for one in every:
         if one.state == "delivered":

@@ -1,7 +1,4 @@
-"""What lint finds in ``chaos-notify.yaml`` beyond its grammar: names of nothing, silence, what would travel in the clear.
-
-Takes the document, its value and where findings go. Pure.
-"""
+"""Lint checks for the routes file: undefined names, unused channels, unrouted events and unencrypted connections."""
 
 from __future__ import annotations
 
@@ -20,12 +17,12 @@ from meshkit_chaos.scenario.lint_names import Labels, lint_name
 from meshkit_chaos.scenario.names import any_same
 
 MUST_BE_HEARD: Final[tuple[Occasion, ...]] = ("first-failure", "environment-dirty", "nightly-missing", "gate-blocked")
-"""What goes wrong unnoticed if no route takes it. (Whatever else goes on is in the summary, or follows on one of these.)"""
+"""The events that go unnoticed if no route matches them. All others follow one of these, or are in the summary."""
 _FIELDS: Final = {"invocation": {"invocation", "commit", "run"}, "compare": {"first", "last"}, "dashboard": set[str]()}
 
 
 def lint_routing(text: NotifyText, routing: Routing, *, at: At) -> None:
-    """Find what is wrong with a document that its grammar admits."""
+    """Report the problems in a routes file that schema validation does not catch."""
     _lint_names([one.id for one in text.channels], at=at.below("channels"))
     _lint_names([one.id for one in text.routes], at=at.below("routes"))
     for number, channel in enumerate(text.channels):
@@ -39,7 +36,7 @@ def lint_routing(text: NotifyText, routing: Routing, *, at: At) -> None:
 
 
 def lint_labels(routing: Routing, labels: Labels, *, at: At) -> None:
-    """Ask about names that the scenarios write otherwise."""
+    """Report owners, modules and tags in the routes file that the scenarios spell differently."""
     for owner in routing.owners:
         lint_name(owner.name, labels.owners, at=at.below("owners", owner.name))
     for number, route in enumerate(routing.routes):
@@ -49,6 +46,7 @@ def lint_labels(routing: Routing, labels: Labels, *, at: At) -> None:
 
 
 def _lint_names(names: Sequence[str], *, at: At) -> None:
+    """Report each id that is used more than once."""
     seen: Counter[str] = Counter()
     for number, name in enumerate(names):
         seen[name] += 1
@@ -57,6 +55,7 @@ def _lint_names(names: Sequence[str], *, at: At) -> None:
 
 
 def _lint_route(route: Route, routing: Routing, *, at: At) -> None:
+    """Report a route's references to undefined channels and owners."""
     channels = [channel.id for channel in routing.channels]
     for number, name in enumerate(route.to):
         if name not in channels:
@@ -68,11 +67,13 @@ def _lint_route(route: Route, routing: Routing, *, at: At) -> None:
 
 
 def _near(at: At, name: str, known: Iterable[str]) -> str:
+    """Return a hint with the known name that is closest to a misspelt one, or else with all valid names."""
     names = list(known)
     return at.meant(name, names) or f"valid here: {', '.join(names)}"
 
 
 def _lint_unused(routing: Routing, *, at: At) -> None:
+    """Report channels that no route sends to."""
     used = {name for route in routing.routes for name in route.to}
     for number, channel in enumerate(routing.channels):
         if channel.id not in used:
@@ -82,7 +83,7 @@ def _lint_unused(routing: Routing, *, at: At) -> None:
 
 
 def _lint_silence(routing: Routing, *, at: At) -> None:
-    """Occasions that no route takes to anybody. A ticket alone has its own warning: nobody sees it at three in the morning."""
+    """Report critical events that no route sends anywhere, or only to an issue tracker, which alerts no one at night."""
     trackers = {channel.id for channel in routing.channels if channel.keeps_tickets}
     for occasion in MUST_BE_HEARD:
         heard = {name for route in routing.routes if occasion in (route.occasions or (occasion,)) for name in route.to}
@@ -102,6 +103,7 @@ def _lint_silence(routing: Routing, *, at: At) -> None:
 
 
 def _lint_links(links: Links, *, at: At) -> None:
+    """Report link templates that are not HTTP or HTTPS URLs, or that contain unknown placeholders."""
     for name, known in _FIELDS.items():
         url = getattr(links, name)
         if not url:

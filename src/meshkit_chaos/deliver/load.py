@@ -1,7 +1,7 @@
-"""``chaos-notify.yaml`` to frozen values: the one way in.
+"""Parsing and linting of the routes file, ``chaos-notify.yaml``, into immutable settings.
 
-Takes the bytes of the document and the path to name in messages; gives the value, or every problem at once (and, with the
-value, the warnings). Pure: whoever calls reads the file. No secret is ever in it: what is written as one is refused unseen.
+The caller reads the file. The result is either the settings with any warnings, or all problems at once. It never contains a
+secret: a literal secret is rejected without being shown.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ Value = TypeVar("Value")
 
 
 def load_routing(data: bytes, *, path: str, labels: Labels | None = None) -> Loaded[Routing]:
-    """Read and lint who is told what. ``labels``: those of the scenarios that it is about, where they are known."""
+    """Parse and lint a routes file. ``labels``: the owners, modules and tags of the scenarios, if they are known."""
     composed = compose(data, path=path)
     if composed.root is None:
         return loaded(None, composed.problems)
@@ -58,7 +58,7 @@ def _grammar(data: object, at: At) -> type[NotifyText] | None:
 
 
 def _unquoted(problem: Problem, root: Node) -> Problem:
-    """What stands at a misspelt key of a channel may be its secret: such a line is not shown, by the rule that says so."""
+    """Change an unknown-key problem in a channel to MC405, which hides the source line, if the value may be a secret."""
     channels = root.child("channels")
     if problem.rule != "MC011" or channels is None:
         return problem
@@ -70,7 +70,7 @@ def _unquoted(problem: Problem, root: Node) -> Problem:
 
 
 def _keyed(node: Node) -> Iterator[tuple[tuple[int, int], Node]]:
-    """Every key below, by its place, with its value."""
+    """Yield the line and column of every mapping key below a YAML node, together with the key's value."""
     children = node.children or ()
     if isinstance(children, dict):
         yield from ((place, children[key]) for key, place in (node.keys or {}).items() if key in children)
@@ -79,7 +79,7 @@ def _keyed(node: Node) -> Iterator[tuple[tuple[int, int], Node]]:
 
 
 def _texts(node: Node, key: str = "") -> Iterator[str]:
-    """Texts below that only a reference could excuse."""
+    """Yield all string values below a YAML node, except the ``env`` and ``file`` values of secret references."""
     if isinstance(node.children, dict):
         for name, child in node.children.items():
             yield from _texts(child, name)
@@ -91,6 +91,7 @@ def _texts(node: Node, key: str = "") -> Iterator[str]:
 
 
 def _routing(text: NotifyText, *, path: str, digest: str) -> Routing:
+    """Convert a parsed routes file to its settings, with defaults filled in."""
     return Routing(
         path=path,
         digest=digest,
@@ -105,6 +106,7 @@ def _routing(text: NotifyText, *, path: str, digest: str) -> Routing:
 
 
 def _route(text: RouteText) -> Route:
+    """Convert a parsed route to its settings."""
     return Route(
         id=text.id,
         to=tuple(dict.fromkeys(text.to)),
@@ -120,6 +122,7 @@ def _route(text: RouteText) -> Route:
 
 
 def _rules(text: RulesText) -> NotifyRules:
+    """Convert the parsed ``rules`` section to notification rules, with defaults filled in."""
     usual = NotifyRules()
     return NotifyRules(
         storm_at=text.storm_at or usual.storm_at,
@@ -133,8 +136,10 @@ def _rules(text: RulesText) -> NotifyRules:
 
 
 def _links(text: LinksText) -> Links:
+    """Convert the parsed ``links`` section to link templates."""
     return Links(invocation=text.invocation or "", compare=text.compare or "", dashboard=text.dashboard or "")
 
 
 def _or(value: Value | None, usual: Value) -> Value:
+    """Return the value, or the default if the value is None."""
     return usual if value is None else value

@@ -1,7 +1,6 @@
-"""What is told, as a value that knows no channel: every channel renders it to its own budget, in its own escaping.
+"""The channel-independent content of a notification, which each channel renders, escapes and shortens itself.
 
-Texts are plain: nothing in them is markup, whatever it looks like, and nothing in them is a secret. What stands first in a list
-matters most, so whoever runs out of room leaves out from the end. Pure.
+Texts contain no markup and no secrets. Lists are ordered by importance, so a channel that lacks space omits items from the end.
 """
 
 from __future__ import annotations
@@ -11,7 +10,7 @@ from typing import Literal
 from msgspec import Struct
 
 Tone = Literal["good", "bad", "unsure", "neutral"]
-"""How it looks. ``unsure`` is never shown as ``good``: a pass needs evidence."""
+"""The colour and mark of a message or item. ``unsure`` is never shown as ``good``, because a pass needs evidence."""
 
 
 class Link(Struct, frozen=True, kw_only=True):

@@ -1,6 +1,6 @@
-"""The pieces that messages are made of: facts, links, trends, the command that shows the same again. Pure.
+"""Builders for the parts of notification messages: facts, links, trends and reproduction commands.
 
-Everything that comes from scenarios, targets or people is made one visible line here. No markup is: channels escape.
+Text from scenarios, targets and users is reduced to one printable line here. Markup is escaped later, by each channel.
 """
 
 from __future__ import annotations
@@ -35,25 +35,27 @@ TONES: Final[dict[VerdictName, Tone]] = {
 
 
 def line(text: str, width: int = 300) -> str:
+    """Return text as one printable line of at most ``width`` characters."""
     return clipped(one_line(text), width)
 
 
 def facts(pairs: Iterable[tuple[str, str]]) -> tuple[Fact, ...]:
-    """Facts by label; what has no value is left out."""
+    """Convert label and value pairs to message facts, skipping empty values."""
     return tuple(Fact(label=label, value=line(value, 200)) for label, value in pairs if value)
 
 
 def commit_of(result: PastScenario | None) -> str:
+    """Return the commit that a result tested, or "" if it is unknown."""
     return result.subject.get("commit", "") if result is not None else ""
 
 
 def short(commit: str) -> str:
-    """A commit as people write it; anything else as it is."""
+    """Shorten a commit hash to ten characters. Return any other text unchanged."""
     return commit[:10] if re.fullmatch(r"[0-9a-f]{12,64}", commit) else commit
 
 
 def seen(result: PastScenario | None, *, beside: PastScenario | None = None) -> str:
-    """Return the time and commit of a result, and its branch if the result ``beside`` is of another one."""
+    """Return a result's time and commit as text, and its branch if that differs from the branch of ``relative_to``."""
     if result is None:
         return ""
     commit = short(commit_of(result))
@@ -63,12 +65,12 @@ def seen(result: PastScenario | None, *, beside: PastScenario | None = None) -> 
 
 
 def last_good(found: Since, *, beside: PastScenario) -> str:
-    """Describe the last good result, or say that none is known."""
+    """Describe the last good result before a failure, or state that none is known."""
     return seen(found.last_good, beside=beside) or f"none in the last {counted(found.looked, 'result')}"
 
 
 def filled(template: str, **fields: str) -> str:
-    """An address with its fields filled in and encoded; empty where it needs one that is not known."""
+    """Fill a URL template's placeholders with URL-encoded values. Return "" if a required value is missing."""
     wanted = re.findall(r"\{([a-z]+)\}", template)
     if not template or not all(fields.get(name) for name in wanted):
         return ""
@@ -76,13 +78,14 @@ def filled(template: str, **fields: str) -> str:
 
 
 def _encoded(text: str) -> str:
+    """Percent-encode all but the unreserved URL characters of a text."""
     return "".join(chr(byte) if byte in _UNRESERVED else f"%{byte:02X}" for byte in text.encode("utf-8", "replace"))
 
 
 def links(of: Links, *, result: PastScenario, found: Since | None = None) -> tuple[Link, ...]:
-    """The report, the CI run, what changed and all runs, as far as their addresses are known.
+    """Return a result's links to the report, the CI run, the commit range and the dashboard, where they are known.
 
-    Where a setting changed, the commits in between are not shown as what did it.
+    If a setting changed when the failure started, the commit range is omitted, because it may not be to blame.
     """
     first = commit_of(found.last_good) if found and not found.besides else ""
     last = commit_of(found.first_bad) if found and not found.besides else ""
@@ -98,7 +101,7 @@ def links(of: Links, *, result: PastScenario, found: Since | None = None) -> tup
 
 
 def clearest_run(result: PastScenario, cause: Cause) -> PastRun | None:
-    """The run that shows a cause best: the slowest one that failed its objective, or the last one that is no pass."""
+    """Return the run that best shows a cause: the slowest that failed its objective, else the last non-passing one."""
     missed = [(one, run) for run in result.runs if (one := objective(run, cause)) is not None and one.verdict == "fail"]
     failed = [run for _, run in sorted(missed, key=lambda pair: (pair[0].hi is None, pair[0].hi or pair[0].lo or 0))]
     others = [run for run in result.runs if run.verdict != "pass"]
@@ -106,17 +109,18 @@ def clearest_run(result: PastScenario, cause: Cause) -> PastRun | None:
 
 
 def objective(run: PastRun | None, cause: Cause) -> PastObjective | None:
+    """Return a run's result for the objective of a failure cause, or None."""
     return next((one for one in run.objectives if one.name == cause.objective), None) if run is not None else None
 
 
 def why(result: PastScenario, cause: Cause) -> str:
-    """What was seen, in the judge's own sentence."""
+    """Return the evaluator's sentence that explains a failure cause in a result."""
     found = objective(clearest_run(result, cause), cause)
     return line(found.sentence if found is not None and found.sentence else result.sentence)
 
 
 def command(result: PastScenario, cause: Cause) -> str:
-    """How to see it oneself: the same scenario and environment with the same seed, at the same moment."""
+    """Return the command that reproduces a failure, with the same scenario, environment, seed and injection offset."""
     words = []
     if (run := clearest_run(result, cause)) is not None:
         words += ["--seed", str(run.seed)]
@@ -125,11 +129,15 @@ def command(result: PastScenario, cause: Cause) -> str:
 
 
 def ci_links(url: str) -> tuple[Link, ...]:
+    """Return a link to the CI run, or no links if the URL is empty."""
     return (Link(text="CI run", url=url),) if url else ()
 
 
 def trend(results: Sequence[PastScenario], cause: Cause) -> Trend | None:
-    """The times of an objective over the newest results, oldest first. A night that measured none, or no end, has no value."""
+    """Return the trend of an objective's times over the newest results, or None if fewer than two have a time.
+
+    Values are in seconds, oldest first. A result that measured no time, or never recovered, has no value.
+    """
     newest = [_slowest(one, cause.objective) for one in results[:TREND]][::-1]
     values = tuple(one.hi / 10**9 if one is not None and one.hi is not None else None for one in newest)
     if not cause.objective or sum(value is not None for value in values) < 2:
@@ -139,10 +147,11 @@ def trend(results: Sequence[PastScenario], cause: Cause) -> Trend | None:
 
 
 def _slowest(result: PastScenario, name: str) -> PastObjective | None:
-    """The worst time of a result's runs: one without an end is worse than any with one."""
+    """Return the slowest measurement of an objective among a result's runs. One that never recovered is slowest."""
     timed = [one for run in result.runs for one in run.objectives if one.name == name and one.lo is not None]
     return max(timed, key=lambda one: (one.hi is None, one.hi or 0), default=None)
 
 
 def owners(results: Iterable[PastScenario]) -> tuple[str, ...]:
+    """Return the distinct owners of the results' scenarios."""
     return tuple(one_spelling(one.owner for one in results if one.owner).values())

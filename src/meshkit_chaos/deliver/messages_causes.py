@@ -1,4 +1,4 @@
-"""The messages about a cause: it began, continues, changed, or is gone. Pure."""
+"""The notification messages about a failure cause: it started, continues, changed, or is resolved."""
 
 from __future__ import annotations
 
@@ -33,9 +33,10 @@ from meshkit_chaos.judge.phrases import counted, listed, say
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CauseDetails:
-    """What every message about a cause needs. ``cause`` and ``key`` are the thread's; each message contains the key.
+    """The data from which a message about a failure cause is built.
 
-    ``occurrences``: where it shows in this invocation, at least one. ``members``: causes of a storm that were reported before.
+    ``cause`` and ``key`` are the thread's, and each message contains the key. ``occurrences``: the failures in this invocation,
+    at least one. ``members``: the causes of a storm that were reported earlier.
     """
 
     routing: Routing
@@ -47,27 +48,32 @@ class CauseDetails:
 
     @property
     def worst(self) -> Occurrence:
-        """The occurrence that matters most."""
+        """The occurrence of the failure whose scenario has the highest severity."""
         return min(self.occurrences, key=lambda one: (-weight(one.result.severity), one.cause.words))
 
     @property
     def tone(self) -> Tone:
+        """The message's tone: ``unsure`` if no occurrence proves a failure, and otherwise ``bad``."""
         return "unsure" if all(one.cause.kind in UNPROVEN for one in self.occurrences) else "bad"
 
     @property
     def since(self) -> Since:
+        """The first bad and last good result of the most severe occurrence."""
         occurrence = self.worst
         return since(self.around.before(occurrence.cause), occurrence.result, occurrence.cause)
 
 
 def first_failure(details: CauseDetails, *, reopened: int, loud: bool = True) -> Message:
-    """It shows for the first time, or again after it was solved."""
+    """Build the message for a failure that occurs for the first time, or returns after it was resolved."""
     again = f" This failure had been resolved, and has returned {counted(reopened, 'time')}." if reopened else ""
     return _message(details, title=_title(details), lead=_lead(details) + again, loud=loud)
 
 
 def still_failing(details: CauseDetails, *, begun: int, first: int) -> Message:
-    """It continues. ``begun``: when it was first reported; ``first``: when that result was made (both wall-clock ns)."""
+    """Build the reminder that a failure continues.
+
+    ``reported_at`` is when it was first reported, and ``failed_at`` is the time of that result (both wall-clock ns).
+    """
     cause = details.worst.cause
     since_then = [one for one in details.around.evidence(cause, details.around.branch) if one.at >= first]
     bad = sum(shows(one, cause) for one in since_then)
@@ -79,7 +85,7 @@ def still_failing(details: CauseDetails, *, begun: int, first: int) -> Message:
 
 
 def changed(details: CauseDetails, *, before: Sequence[Cause]) -> Message:
-    """It shows other causes than the reported ones, which are ``before``."""
+    """Build the message that a failure now has other causes than the ``previous`` ones that were reported."""
     was = listed(line(one.words, 100) for one in before if not one.storm)
     if details.cause.storm:
         count, again = len(details.occurrences), all(one.cause in before for one in details.occurrences)
@@ -90,7 +96,7 @@ def changed(details: CauseDetails, *, before: Sequence[Cause]) -> Message:
 
 
 def recovered(details: RecoveryDetails) -> Message:
-    """It is gone: enough clean results came in a row."""
+    """Build the message that a failure is resolved, after enough consecutive clean results."""
     often = " This failure has returned too often for its ticket to be closed automatically." if details.flapping else ""
     note = f"{_raised_limit(details) or _unsteady(details)}{often}"
     lead = f"{_row(details)} in a row since {seen(details.row[-1])}; first reported on {minute(details.begun)}.{note}"
@@ -99,7 +105,7 @@ def recovered(details: RecoveryDetails) -> Message:
 
 
 def clean_so_far(details: RecoveryDetails, *, needed: int) -> Message:
-    """It no longer shows, but not for long enough yet: a digest says this instead of "still"."""
+    """Build the reminder for a failure that has stopped, but has fewer than the ``needed`` consecutive passes."""
     begun = f"First reported on {minute(details.begun)}."
     lead = (
         f"{_row(details)} in a row since {seen(details.row[-1])}; {needed} are needed to resolve the failure. "
@@ -110,7 +116,7 @@ def clean_so_far(details: RecoveryDetails, *, needed: int) -> Message:
 
 
 def _raised_limit(details: RecoveryDetails) -> str:
-    """Warns if the newest result passed with a time that the failing run's limit would not have allowed."""
+    """Return a warning if the newest result passed only because the objective's limit was raised, and otherwise ""."""
     for cause in details.members:
         before, now = (
             [
@@ -132,12 +138,13 @@ def _raised_limit(details: RecoveryDetails) -> str:
 
 
 def _unsteady(details: RecoveryDetails) -> str:
-    """Says where a build passes that had failed: nothing was repaired in it."""
+    """Return a sentence if the build that now passes had failed earlier, so nothing was fixed, and otherwise ""."""
     passed = next((later for one in details.failed if (later := passed_since(one, details.row)) is not None), None)
     return f" The build that passed on {minute(passed.at)} had failed earlier, so it is flaky." if passed else ""
 
 
 def _all_passed(details: RecoveryDetails) -> bool:
+    """Return whether every result of the clean streak passed the affected objectives, rather than just had a verdict."""
     objectives: dict[str, list[str]] = {}
     for cause in details.members:
         objectives.setdefault(cause.scenario, []).append(cause.objective)
@@ -149,11 +156,13 @@ def _all_passed(details: RecoveryDetails) -> bool:
 
 
 def _row(details: RecoveryDetails) -> str:
+    """Describe the length of the clean streak, such as "3 passes"."""
     passes = "1 pass" if details.clean == 1 else f"{details.clean} passes"
     return passes if _all_passed(details) else f"{counted(details.clean, 'result')} with a pass or fail verdict"
 
 
 def _over(details: RecoveryDetails, *, title: str, lead: str, tone: Tone) -> Message:
+    """Build a message about a failure that has stopped, with the facts and links of its clean results."""
     newest, oldest = details.row[0], details.row[-1]
     return Message(
         title=line(title, 200),
@@ -174,9 +183,11 @@ def _over(details: RecoveryDetails, *, title: str, lead: str, tone: Tone) -> Mes
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RecoveryDetails:
-    """What is known of a cause that is gone, or seems so. ``row``: the clean results, newest first; there is at least one.
+    """The data from which a message about a resolved, or apparently resolved, failure is built.
 
-    ``failed``: results that showed it. ``place``: the branch, as a title says it; empty where that is clear.
+    ``clean_results``: newest first, at least one. ``failed``: the results that had the failure. ``branch_suffix``: the branch
+    as the title names it; empty if that is not needed. ``streak``: the number of consecutive clean results. ``reported_at``:
+    when the failure was first reported.
     """
 
     routing: Routing
@@ -192,7 +203,7 @@ class RecoveryDetails:
 
 
 def named(cause: Cause, members: Sequence[Cause]) -> str:
-    """A cause in words, without what kind it is."""
+    """Name a failure cause by its scenario and objective, or a storm by its size and what its ``members`` share."""
     if not cause.storm:
         return ", ".join(part for part in (cause.scenario, cause.objective) if part) or cause.words
     count = len({one.scenario for one in members if one.scenario})
@@ -200,6 +211,7 @@ def named(cause: Cause, members: Sequence[Cause]) -> str:
 
 
 def _title(details: CauseDetails) -> str:
+    """Return the title of a failure message: the project, the cause, the branch and the kind of failure."""
     kind = details.worst.cause.kind
     causes = [*details.members, *(one.cause for one in details.occurrences)]
     about = named(details.cause, causes) if details.cause.storm else named(details.worst.cause, causes)
@@ -208,6 +220,7 @@ def _title(details: CauseDetails) -> str:
 
 
 def _lead(details: CauseDetails) -> str:
+    """Return the first paragraph of a failure message, which explains the most severe occurrence."""
     occurrence = details.worst
     row = (
         f" {occurrence.row} consecutive results had neither a pass nor a fail verdict."
@@ -218,10 +231,12 @@ def _lead(details: CauseDetails) -> str:
 
 
 def _sentence(text: str) -> str:
+    """Capitalise a text and end it with a full stop."""
     return text[:1].upper() + text[1:] + ("" if text.endswith((".", "…")) else ".")
 
 
 def _message(details: CauseDetails, *, title: str, lead: str, loud: bool) -> Message:
+    """Build a failure message with its facts, trend, reproduction command and links, optionally mentioning the owners."""
     occurrence, found = details.worst, details.since
     result = occurrence.result
     return Message(
@@ -252,7 +267,7 @@ def _message(details: CauseDetails, *, title: str, lead: str, loud: bool) -> Mes
 
 
 def _sections(details: CauseDetails) -> tuple[Section, ...]:
-    """Of several causes each one; of a single one its runs, where there are several."""
+    """Return the list in a failure message: each cause if there are several, or else each run if there are several."""
     ordered = sorted(details.occurrences, key=lambda one: (-weight(one.result.severity), one.cause.words))
     if len(ordered) > 1:
         points = tuple(
@@ -274,4 +289,5 @@ def _sections(details: CauseDetails) -> tuple[Section, ...]:
 
 
 def tone_of(occurrence: Occurrence) -> Tone:
+    """Return ``unsure`` for an occurrence that proves nothing, and ``bad`` for a real failure."""
     return "unsure" if occurrence.cause.kind in UNPROVEN else "bad"

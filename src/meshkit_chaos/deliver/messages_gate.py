@@ -1,4 +1,4 @@
-"""The messages about the release gate and its overrides. Pure."""
+"""The notification messages about the release gate and its overrides."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from meshkit_chaos.report.gate_words import name, ordered, pairs
 
 
 def blocked(routing: Routing, decision: Decision, *, mention: Sequence[str]) -> Message:
-    """A release cannot go out: why, and what would open the gate."""
+    """Build the message that the gate blocks a release, with the reasons and what would open the gate."""
     items = [item for item in ordered(decision) if item.blocks]
     first = items[0] if items else None
     refused = [use for use in decision.overrides if use.refusal]
@@ -46,7 +46,7 @@ def blocked(routing: Routing, decision: Decision, *, mention: Sequence[str]) -> 
 
 
 def opened_gate(routing: Routing, decision: Decision) -> Message:
-    """It was closed, and is open now. With exceptions it is no plain good news."""
+    """Build the message that a closed gate is open again. Its tone is ``unsure`` if overrides were needed."""
     used = [use for use in decision.overrides if not use.refusal]
     exceptions = (Section(heading="accepted by an override", points=tuple(_use(use) for use in used)),) if used else ()
     return Message(
@@ -60,7 +60,7 @@ def opened_gate(routing: Routing, decision: Decision) -> Message:
 
 
 def override_used(routing: Routing, decision: Decision, use: OverrideUse) -> Message:
-    """Something that did not pass was let through on somebody's word."""
+    """Build the message that an override let a result that did not pass through the gate."""
     return Message(
         title=line(f"{routing.project}: the override {use.id} was used for {_build(decision.subject)}", 200),
         lead=line(use.sentence, 600),
@@ -78,7 +78,7 @@ def override_used(routing: Routing, decision: Decision, use: OverrideUse) -> Mes
 
 
 def override_expiring(routing: Routing, entry: Override, *, now: int) -> Message:
-    """An exception ends soon: then what it accepts blocks again."""
+    """Build the message that an override expires soon, after which the failure that it accepts blocks again."""
     hours = (entry.expires - now) // (3600 * 10**9)
     left = counted(hours // 24, "day") if hours >= 48 else counted(hours, "hour")
     return Message(
@@ -104,7 +104,7 @@ def override_expiring(routing: Routing, entry: Override, *, now: int) -> Message
 
 
 def _without_commands(item: Item) -> str:
-    """Channels shorten a fact, so commands stand in a part of their own."""
+    """Return a gate item's remedy without its commands, which are shown separately because facts get shortened."""
     remedy = item.remedy
     for command in item.commands:
         remedy = remedy.replace(f": {command}", "").replace(f"; and {command}", "")
@@ -112,32 +112,36 @@ def _without_commands(item: Item) -> str:
 
 
 def _build(subject: Mapping[str, str]) -> str:
-    """The shortest name of what is to be released."""
+    """Return a short name for the build under test: its version, its commit, or else all of its labels."""
     named = next((f"{key} {short(subject[key])}" for key in ("version", "commit") if key in subject), "")
     return named or pairs(subject)
 
 
 def _subject(subject: Mapping[str, str]) -> tuple[tuple[str, str], ...]:
+    """Return a build's labels as label and value pairs: version, commit and branch, and then the rest as one pair."""
     first = [key for key in ("version", "commit", "branch") if key in subject]
     rest = listed(f"{key}={value}" for key, value in subject.items() if key not in first)
     return (*((key, short(subject[key])) for key in first), ("subject", rest))
 
 
 def _sighted(item: Item | None, which: str) -> str:
+    """Return the time and build of a gate item's ``first_bad`` or ``last_good`` result, or "" if it has none."""
     sighting = getattr(item, which, None)
     return f"{minute(sighting.at)}, {_build(sighting.subject)}" if sighting is not None else ""
 
 
 def _point(item: Item) -> Point:
+    """Convert a reason that blocks the gate to a list item of a message."""
     return Point(text=line(f"{name(item)}: {item.sentence}"), tone="bad" if item.code in EVIDENCE else "unsure")
 
 
 def _use(use: OverrideUse) -> Point:
+    """Convert a used or rejected override to a list item of a message."""
     return Point(text=line(f"{use.id}: {use.sentence}"), tone="unsure")
 
 
 def _compare(routing: Routing, item: Item | None) -> tuple[Link, ...]:
-    """What changed between the last good and the first bad commit of a blocking item."""
+    """Return a link to the changes between a blocking item's last good and first bad commit, if they are known."""
     first = item.last_good.subject.get("commit", "") if item and item.last_good else ""
     last = item.first_bad.subject.get("commit", "") if item and item.first_bad else ""
     url = filled(routing.links.compare, first=first, last=last) if first != last else ""

@@ -1,4 +1,4 @@
-"""The messages about a night, an environment that was left dirty, and a nightly that did not come. Pure."""
+"""The notification messages for the nightly summary, dirty environments, and missing nightly runs."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from meshkit_chaos.report.wording import WORD, counts
 
 @dataclass(frozen=True, kw_only=True)
 class NightResults:
-    """All invocations of one night and one branch, oldest first, with their results. ``day``: the morning that it ends on."""
+    """All invocations of one night and branch, oldest first, with their results. ``day`` is the date of the morning."""
 
     day: str
     invocations: tuple[PastInvocation, ...]
@@ -31,11 +31,12 @@ class NightResults:
 
     @cached_property
     def counting(self) -> tuple[PastScenario, ...]:
+        """The night's results, without those that users invalidated."""
         return tuple(one for one in self.results if one.counts)
 
     @cached_property
     def verdicts(self) -> dict[str, VerdictName]:
-        """Each scenario with the worst that was seen of it: a later pass does not undo an earlier failure."""
+        """The worst verdict of each scenario during the night. A later pass does not undo an earlier failure."""
         found: dict[str, VerdictName] = {}
         for one in self.counting:
             found[one.scenario] = joined([one.verdict, *([found[one.scenario]] if one.scenario in found else [])])
@@ -43,9 +44,9 @@ class NightResults:
 
     @property
     def verdict(self) -> VerdictName:
-        """Any failure is a failure; else anything but a pass is inconclusive, an invocation's own word included.
+        """The overall verdict of the night, which combines those of its scenarios and its invocations.
 
-        What people set aside is no failure any more, and no pass either.
+        An invocation with a result that a user invalidated counts as inconclusive.
         """
         if not self.verdicts:
             return "inconclusive"
@@ -67,10 +68,12 @@ class NightResults:
 
     @property
     def dirty(self) -> tuple[PastScenario, ...]:
+        """The night's results that left their environment dirty."""
         return tuple(one for one in self.results if one.environment == "dirty")
 
 
 def joined(verdicts: Iterable[VerdictName]) -> VerdictName:
+    """Return ``fail`` if any verdict is a fail, the common verdict if all agree, and otherwise ``inconclusive``."""
     known = set(verdicts)
     if "fail" in known:
         return "fail"
@@ -80,11 +83,11 @@ def joined(verdicts: Iterable[VerdictName]) -> VerdictName:
 
 
 Before = Mapping[str, tuple[PastScenario, ...]]
-"""The results of each scenario in the night before, where they are known."""
+"""The results of each scenario in the previous nightly run, where they are known."""
 
 
 def summary(routing: Routing, night: NightResults, *, before: Before, place: str = "") -> Message:
-    """The night at a glance. ``place`` names the branch in the title, unless it is the default branch."""
+    """Build the summary message of a nightly run. ``branch_suffix`` names a non-default branch in the title."""
     newest = night.invocations[-1]
     tally = counts(night.verdicts.values())
     bad = [name for name, verdict in night.verdicts.items() if verdict != "pass"]
@@ -124,6 +127,7 @@ def summary(routing: Routing, night: NightResults, *, before: Before, place: str
 
 
 def _sections(night: NightResults, before: Before) -> Iterable[Section]:
+    """Return the lists of the nightly summary: dirty, failed, unproven, passing again, flaky and invalidated results."""
     ordered = sorted(night.counting, key=lambda one: (-weight(one.severity), one.scenario, one.at))
     bad = _alike(one for one in ordered if one.verdict != "pass")
     groups: tuple[tuple[str, list[Point]], ...] = (
@@ -141,7 +145,7 @@ def _sections(night: NightResults, before: Before) -> Iterable[Section]:
 
 
 def _alike(results: Iterable[PastScenario]) -> list[list[PastScenario]]:
-    """Clusters that show the same causes share a line."""
+    """Group the results of different clusters that have the same failure causes, so that they share a line."""
     found: dict[object, list[PastScenario]] = {}
     for one in results:
         found.setdefault((causes_of(one), "" if cluster_of(one) else one.invocation), []).append(one)
@@ -149,21 +153,23 @@ def _alike(results: Iterable[PastScenario]) -> list[list[PastScenario]]:
 
 
 def _where(results: Sequence[PastScenario]) -> str:
+    """Return " in A and B" for the clusters of these results, or "" if they have none."""
     clusters = sorted(set(map(cluster_of, results)) - {""})
     return f" in {listed(clusters)}" if clusters else ""
 
 
 def _such_as(results: Sequence[PastScenario]) -> str:
-    """Only the last few results of that night were read: there may have been more."""
+    """Return ", at least in A and B" for these results' clusters. Only a few results were read, so there may be more."""
     return f", at least{where}" if (where := _where(results)) else ""
 
 
 def _stood(before: Before, scenario: str) -> VerdictName | None:
-    """How a scenario stood the night before; None where that is not known."""
+    """Return a scenario's verdict in the previous nightly run, or None if it is unknown."""
     return joined(one.verdict for one in before[scenario]) if scenario in before else None
 
 
 def _point(alike: Sequence[PastScenario], night: NightResults, before: Before) -> Point:
+    """Return the summary item for results with the same failure, compared with the previous nightly run."""
     one = alike[0]
     known = _stood(before, one.scenario)
     then = [other for other in before.get(one.scenario, ()) if other.verdict == known != "pass"]
@@ -176,6 +182,7 @@ def _point(alike: Sequence[PastScenario], night: NightResults, before: Before) -
 
 
 def _again(night: NightResults, before: Before) -> Iterable[str]:
+    """Return the scenarios that pass after not passing the previous night, unless a cluster has yet to report."""
     passed = (name for name, verdict in night.verdicts.items() if verdict == "pass")
     return (
         name for name in passed if _stood(before, name) not in (None, "pass") and not _awaited_clusters(name, night, before)
@@ -183,13 +190,13 @@ def _again(night: NightResults, before: Before) -> Iterable[str]:
 
 
 def _awaited_clusters(name: str, night: NightResults, before: Before) -> set[str]:
-    """The clusters in which a scenario did not pass the night before, and has no result yet."""
+    """Return the clusters in which a scenario did not pass the previous night, and has no result yet."""
     reported = {cluster_of(one) for one in night.counting if one.scenario == name}
     return {cluster_of(one) for one in before.get(name, ()) if one.verdict != "pass"} - reported - {""}
 
 
 def _passed_again(name: str, night: NightResults, before: Before) -> Point:
-    """A pass of the very build that did not pass the night before repairs nothing."""
+    """Return the summary item for a scenario that passes again, noting if the build is the same, so nothing was fixed."""
     now = [one for one in night.counting if one.scenario == name]
     same = any(passed_since(one, now) for one in before[name] if one.verdict != "pass")
     return Point(
@@ -198,16 +205,18 @@ def _passed_again(name: str, night: NightResults, before: Before) -> Point:
 
 
 def _flaky(one: PastScenario) -> Point:
+    """Return the summary item for a scenario that passed although some of its runs failed."""
     return Point(text=line(f"{one.scenario}: {one.sentence}"), tone="unsure")
 
 
 def _aside(one: PastScenario) -> Point:
+    """Return the summary item for a result that a user marked invalid, with the reasons."""
     reasons = listed(dict.fromkeys(run.invalidated for run in one.runs if run.invalidated))
     return Point(text=line(f"{one.scenario} ({one.verdict}): {reasons}"), tone="unsure")
 
 
 def left_dirty(routing: Routing, cause: Cause, results: Sequence[PastScenario]) -> Message:
-    """Something is still broken, and the next run there will refuse."""
+    """Build the message that a rollback could not be verified, so the environment is dirty and rejects further runs."""
     first = results[0]
     place = cause.shared or cause.environment_class or "unknown environment class"
     return Message(
@@ -234,7 +243,7 @@ def left_dirty(routing: Routing, cause: Cause, results: Sequence[PastScenario]) 
 
 
 def clean_again(routing: Routing, cause: Cause, result: PastScenario, *, begun: int) -> Message:
-    """A later run on the class left its environment clean, and that was verified."""
+    """Build the message that a later run verifiably left an environment of the dirty class clean."""
     return Message(
         title=line(
             f"Recovered: {routing.project}: {cause.shared or cause.environment_class or 'an environment'} is clean", 200
@@ -256,7 +265,7 @@ def nightly_missing(
     newest: PastInvocation | None,
     silent: Sequence[str] = (),
 ) -> Message:
-    """What was scheduled did not come: not at all, or not from the ``silent`` clusters."""
+    """Build the message that a scheduled nightly run is missing, entirely or only in the ``silent`` clusters."""
     seen = f"The last nightly run reported on {minute(newest.at)}." if newest else "No nightly run has ever reported."
     where = f" in {listed(silent)}" if silent else ""
     known = "Other clusters reported." if silent else f"{seen} There are no results for this night."
@@ -272,7 +281,7 @@ def nightly_missing(
 
 
 def nightly_came(routing: Routing, cause: Cause, newest: PastInvocation, *, begun: int) -> Message:
-    """It comes again. What it says is another matter, so this is not good news about the mesh."""
+    """Build the message that the nightly run is reporting again. It is neutral, because the run may still fail."""
     return Message(
         title=line(f"{routing.project}: the nightly run is reporting again", 200),
         lead=line(
@@ -286,5 +295,6 @@ def nightly_came(routing: Routing, cause: Cause, newest: PastInvocation, *, begu
 
 
 def dashboard(routing: Routing) -> tuple[Link, ...]:
+    """Return a link to the dashboard, or no links if none is configured."""
     url = filled(routing.links.dashboard)
     return (Link(text="all runs", url=url),) if url else ()

@@ -1,8 +1,8 @@
-"""The outbox: what people are to be told, written in the transaction that learned of it, and what became of it.
+"""The transactional outbox: the database table of notifications to send, with the delivery state of each.
 
-``enqueue`` and ``deliveries`` work inside a transaction that the caller holds, so a result and the messages about it are both
-there, or neither. ``deciding`` comes first: whoever decides sees what everybody before decided, so a hundred pipelines with one
-cause make one action. A key is written once, for ever. Refuses, as HistoryProblem, a row that this version cannot read.
+``enqueue`` and ``load_deliveries`` run in the caller's transaction, so a result and its notifications are stored together or
+not at all. Call ``lock_outbox`` first: each decision then sees all earlier ones, so a hundred pipelines with the same failure
+produce one notification. A key is written only once. A row that this version cannot read raises HistoryProblem.
 """
 
 from __future__ import annotations
@@ -27,12 +27,14 @@ from meshkit_chaos.slo import Duration
 from meshkit_chaos.slo.codec import decode, encode
 
 Now = Callable[[Connection], int]
+"""A function that returns the current time in wall-clock ns, given a database connection."""
 Row = Mapping[Any, Any]
 HELD: Final = 2**62
-"""``not_before`` of a row that only a person moves on."""
+"""The ``not_before`` value of a row that is held until a user resolves it."""
 How = Literal["sent", "again", "drop"]
+"""How a user resolves a notification: mark it as sent, send it again, or drop it."""
 REMEMBERED: Final = Duration(400 * 24 * 3600 * 10**9)
-"""Threads without a message in this time are ignored when something is decided."""
+"""Threads without a message in this time are ignored when notifications are decided."""
 _STANDING: Final = tuple(state for state in get_args(State) if state != "superseded")
 _ORDER: Final = itemgetter("position", "key")
 _SUPERSEDE: Final = """
@@ -45,7 +47,7 @@ _NEW_STATE: Final = ("recovered", "gate-blocked", "gate-opened")
 
 
 class OutboxRow(Struct, frozen=True, kw_only=True):
-    """A row as people look at it. ``held``: nothing happens to it until somebody resolves it."""
+    """A notification in the outbox, with its schedule and the worker that has claimed it."""
 
     delivery: Delivery
     not_before: int
@@ -54,10 +56,11 @@ class OutboxRow(Struct, frozen=True, kw_only=True):
 
     @property
     def held(self) -> bool:
+        """Whether the outcome is unknown and nothing more happens until a user resolves the notification."""
         return self.delivery.state == "ambiguous" and self.not_before >= HELD
 
     def undelivered(self, now: int) -> bool:
-        """Whether somebody should know: it was due and did not arrive, or nobody knows whether it did."""
+        """Return whether the notification was due and has not arrived, or its outcome is unknown."""
         match self.delivery.became:
             case "delivered" | "superseded" | "dropped":
                 return False
@@ -68,17 +71,17 @@ class OutboxRow(Struct, frozen=True, kw_only=True):
 
 
 def deciding(connection: Connection) -> int:
-    """Let nobody else decide until the transaction ends. Gives the database's time when it is our turn."""
+    """Lock the outbox until the transaction ends. Return the database's time at which the lock was acquired."""
     return writing.hold_outbox(connection)
 
 
 def deliveries(
     connection: Connection, *, since: int | None = None, about: str = "", night: str | None = None
 ) -> tuple[Delivery, ...]:
-    """What was decided in every thread that was not silent since (wall-clock ns), in the order of deciding.
+    """Load the notifications of all threads that were active after ``since`` (wall-clock ns), oldest first.
 
-    Each pipeline adds rows, so most are left out: what is superseded, unless it tells ``about`` this invocation; and, where a
-    ``night`` is named by its thread, the summaries of all others.
+    Every pipeline adds rows, so most are omitted: superseded ones, unless they report ``invocation``, and, if ``night_thread``
+    is given, the summaries of all other nights.
     """
     query = "SELECT * FROM outbox WHERE state IN :standing"
     query += "" if night is None else " AND (occasion <> 'summary' OR thread = :night)"
@@ -92,8 +95,9 @@ def deliveries(
 
 
 def enqueue(connection: Connection, actions: Iterable[Action]) -> tuple[str, ...]:
-    """Write actions; the keys of those that were not there. What they replace is superseded, unless somebody sends it
-    already.
+    """Write notifications to the outbox, and return the keys of those that were not there yet.
+
+    The notifications that they replace are superseded, unless a worker is already sending them.
     """
     new: dict[str, Action] = {}
     for action in actions:
@@ -103,7 +107,7 @@ def enqueue(connection: Connection, actions: Iterable[Action]) -> tuple[str, ...
             del new[key]
     if not new:
         return ()
-    # what is superseded has a later row behind it, so the index of states finds the last one
+    # A superseded row is never the last one, so the index on states can find the highest position.
     last = sql.execute(connection, "SELECT max(position) FROM outbox WHERE state IN :standing", standing=_STANDING).scalar()
     batched.insert(connection, {t.outbox: [_row(one, place) for place, one in enumerate(new.values(), (last or 0) + 1)]})
     for action in new.values():
@@ -113,6 +117,7 @@ def enqueue(connection: Connection, actions: Iterable[Action]) -> tuple[str, ...
 
 
 def _row(action: Action, position: int) -> dict[str, Any]:
+    """Return the column values of a new, pending outbox row for a notification."""
     return {
         "key": action.key,
         "channel": action.channel,
@@ -135,7 +140,7 @@ def _row(action: Action, position: int) -> dict[str, Any]:
 
 
 def delivery_in(row: Row) -> Delivery:
-    """Raises HistoryProblem for a row that a newer version wrote."""
+    """Convert an outbox row to a ``Delivery``. Raises HistoryProblem for a row that a newer version wrote."""
     try:
         return Delivery(
             action=decode(row["action"], Action),
@@ -154,16 +159,17 @@ def delivery_in(row: Row) -> Delivery:
 
 
 class Outbox:
-    """The outbox of one database. ``now``: the clock that counts, which is the database's own."""
+    """The notification outbox of one database. ``now`` is the authoritative clock, by default the database's."""
 
     def __init__(self, database: Database, *, now: Now = database_ns) -> None:
         self.database: Final = database
         self.now: Final = now
-        self.turn: Final = threading.Lock()  # couriers take turns, so that a pipeline needs one connection
+        self.turn: Final = threading.Lock()  # workers take turns, so one connection is enough
 
     def newest(self, count: int) -> tuple[Delivery, ...]:
-        """What was decided last, newest first, and behind it what is not settled, however old: else nobody would see it.
-        At most ``count`` of each.
+        """Return the ``count`` newest notifications, newest first, followed by up to ``count`` older unfinished ones.
+
+        The older ones are included so that they are not overlooked.
         """
         query = sa.select(t.outbox).order_by(t.outbox.c.position.desc(), t.outbox.c.key.desc()).limit(count)
         given_up = t.outbox.c.receipt.contains(f'"did":"{DROPPED}"', autoescape=True)
@@ -175,7 +181,7 @@ class Outbox:
             return tuple(delivery_in(row) for row in (*newest, *older))
 
     def entries(self, *, states: Collection[State] = (), keys: Collection[str] = ()) -> tuple[OutboxRow, ...]:
-        """Rows, in the order of deciding; of these states and keys, where any are given."""
+        """Return the outbox rows, oldest first, optionally filtered by state and key."""
         query = "SELECT * FROM outbox WHERE state IN :states"
         query += " AND key IN :keys" if keys else ""
         with self.database.reading(snapshot=False) as connection:
@@ -183,14 +189,15 @@ class Outbox:
         return tuple(map(_entry, sorted(rows, key=_ORDER)))
 
     def instant(self) -> int:
-        """Now, by the clock that counts."""
+        """Return the current time of the outbox's clock, in wall-clock ns."""
         with self.database.reading(snapshot=False) as connection:
             return self.now(connection)
 
     def resolve(self, key: str, how: How, *, by: str, reference: str = "") -> str:
-        """Settle a held or dead row by hand, or send one sooner. Raises UsageError if there is nothing to settle.
+        """Manually mark a notification as sent, drop it, or send it again now. Raises UsageError if that is not possible.
 
-        An outdated message is not sent again: it is superseded, and the key of the later message is returned.
+        An outdated message is superseded instead of being sent again, and the key of the later message is returned. Otherwise
+        the result is "".
         """
         with self.database.writing() as connection:
             now = self.now(connection)
@@ -215,7 +222,10 @@ class Outbox:
 
 
 def _outdated_by(connection: Connection, row: Row) -> str:
-    """The key of a later message that arrived and reports another state. Sending the old one would reopen a fixed ticket."""
+    """Return the key of a later delivered message of the thread that reports another state, or "".
+
+    Sending the old message again would, for example, reopen a resolved ticket.
+    """
     old = delivery_in(row).action
     rows = sql.rows(connection, _DELIVERED_LATER, channel=row["channel"], thread=row["thread"], position=row["position"])
     later = (delivery_in(one).action for one in rows)
@@ -223,6 +233,7 @@ def _outdated_by(connection: Connection, row: Row) -> str:
 
 
 def _resolved(how: How, *, now: int, by: str, reference: str) -> dict[str, Any]:
+    """Return the outbox column values that record a user's manual resolution of a notification."""
     match how:
         case "sent":
             receipt = Receipt(did="sent", reference=reference, note=f"marked as delivered by {by}")
@@ -235,6 +246,7 @@ def _resolved(how: How, *, now: int, by: str, reference: str) -> dict[str, Any]:
 
 
 def _entry(row: Row) -> OutboxRow:
+    """Convert a raw database row to an ``OutboxRow``."""
     return OutboxRow(
         delivery=delivery_in(row), not_before=row["not_before"], worker=row["worker"], claimed_until=row["claimed_until"]
     )

@@ -6,7 +6,7 @@ from msgspec import Struct
 
 
 class Owner(Struct, frozen=True, kw_only=True):
-    """A person or team as scenarios name it (``owner:``), and as each channel knows it; empty: not there."""
+    """A person or team that scenarios name in ``owner:``, with its account in each channel (empty if it has none)."""
 
     name: str
     slack: str = ""

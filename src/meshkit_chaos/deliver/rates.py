@@ -1,9 +1,8 @@
-"""How often something may be sent: limits that all workers share, kept in the table ``rates``.
+"""Sliding-window rate limits for notifications, which all workers share through the database table ``rates``.
 
-A limit holds in every window: never more than ``count`` requests in any span of ``per``, not on average. What was sent of
-late is remembered in slots of a twentieth of ``per``; a slot counts until its end is out of the window, so a limit is kept
-with a twentieth to spare at most. Everything here happens inside a transaction that the caller holds, at an instant of the
-database's clock.
+A limit holds for every window, not just on average. Recent requests are counted in slots of a twentieth of the window. A slot
+counts until its end leaves the window, so at most a twentieth of the rate goes unused. All functions run in the caller's
+transaction, and use the database's clock.
 """
 
 from __future__ import annotations
@@ -23,14 +22,14 @@ _BUCKETS: Final = "SELECT * FROM rates WHERE bucket IN :names ORDER BY bucket"
 
 
 class Slot(Struct, frozen=True, array_like=True):
-    """A number of requests, the last of them before ``end`` (wall-clock ns)."""
+    """A count of recent requests for rate limiting, all of which were made before ``end`` (wall-clock ns)."""
 
     end: int
     count: int
 
 
 def admit(used: Sequence[Slot], rate: Rate, now: int) -> tuple[Slot, ...] | int:
-    """The slots with one request more, or the instant from which there is room for it."""
+    """Add one request to the used slots if the rate limit allows it. Otherwise, return the time from which it does."""
     live = [slot for slot in used if slot.end > now - rate.per.ns]
     over = sum(slot.count for slot in live) - rate.count
     if over < 0:
@@ -45,9 +44,9 @@ def admit(used: Sequence[Slot], rate: Rate, now: int) -> tuple[Slot, ...] | int:
 
 
 def take(connection: Connection, rates: Iterable[Rate], *, always: str, now: int) -> int:
-    """Count one request against every limit, or none: 0, or the instant from which it is worth asking again.
+    """Count one request against all rate limits and return 0, or count nothing and return the time to try again.
 
-    ``always``: a bucket that is asked whether it is closed, also where there are no rates.
+    ``channel_bucket`` is checked for a pause even if there are no limits.
     """
     limits = {_row_name(rate): rate for rate in rates}
     rows = _locked(connection, {always, *limits, *(rate.bucket for rate in limits.values())})
@@ -65,7 +64,7 @@ def take(connection: Connection, rates: Iterable[Rate], *, always: str, now: int
 
 
 def close(connection: Connection, rates: Iterable[Rate], *, always: str, until: int) -> None:
-    """Let nobody send to these buckets before then: the channel asked for it."""
+    """Block all requests to these rate limit buckets until a given time, as the channel requested."""
     names = {always, *(rate.bucket for rate in rates)}
     for name, row in sorted(_locked(connection, names).items()):
         if row["closed_until"] < until:
@@ -73,11 +72,12 @@ def close(connection: Connection, rates: Iterable[Rate], *, always: str, until: 
 
 
 def _row_name(rate: Rate) -> str:
+    """Return the key of a rate limit's row in the ``rates`` table."""
     return f"{rate.bucket} {rate.count}/{rate.per}"
 
 
 def _locked(connection: Connection, names: Iterable[str]) -> dict[str, dict[str, Any]]:
-    """The rows of these buckets, made where they are not there, and nobody else's until the transaction ends."""
+    """Fetch the rows of these rate limit buckets, creating missing ones, and lock them until the transaction ends."""
     wanted = sorted(names)
     query = _BUCKETS + sql.locking(connection)
     found = {row["bucket"]: row for row in sql.rows(connection, query, names=wanted)}

@@ -1,4 +1,4 @@
-"""Where something goes: which routes take it, and why the others do not. Pure; every answer is also in words."""
+"""Matching of events against notification routes, with an explanation of each match and mismatch."""
 
 from __future__ import annotations
 
@@ -19,12 +19,12 @@ from meshkit_chaos.scenario.names import name_like
 TICKETED: Final[frozenset[Occasion]] = frozenset(
     {"first-failure", "still-failing", "changed", "recovered", "environment-dirty", "nightly-missing"}
 )
-"""What a tracker takes: what has a cause and an end."""
+"""The event types that an issue tracker accepts, which are those that have a cause and an end."""
 _BRANCH_PREFIX: Final = re.compile(r"^(refs/heads/|(refs/remotes/)?origin/)")
 
 
 class Topic(Struct, frozen=True, kw_only=True):
-    """What an occasion is about, as routes look at it. ``scenarios`` empty: about none in particular."""
+    """An event with the attributes that routes match on. ``scenarios`` is empty if it concerns no particular scenario."""
 
     occasion: Occasion
     scenarios: tuple[PastScenario, ...] = ()
@@ -33,7 +33,7 @@ class Topic(Struct, frozen=True, kw_only=True):
 
 
 class Match(Struct, frozen=True, kw_only=True):
-    """One route and one thing to tell. ``why``: in words, what it has or lacks."""
+    """The result of matching one route against one event. ``taken``: whether it matches. ``why``: the explanation."""
 
     route: str
     to: tuple[str, ...]
@@ -42,11 +42,12 @@ class Match(Struct, frozen=True, kw_only=True):
 
 
 def matches(routing: Routing, about: Topic) -> tuple[Match, ...]:
-    """Every route with its answer."""
+    """Match every route against an event."""
     return tuple(match(route, about) for route in routing.routes)
 
 
 def match(route: Route, about: Topic) -> Match:
+    """Match one route against an event, and explain why it does or does not match."""
     lacking = next(_lacking(route, about), "")
     if lacking:
         return Match(route=route.id, to=route.to, taken=False, why=lacking)
@@ -54,7 +55,7 @@ def match(route: Route, about: Topic) -> Match:
 
 
 def reason(routing: Routing, channel: Channel, about: Topic) -> str:
-    """Why something goes to a channel; empty where it does not."""
+    """Return why an event is routed to a channel, or "" if it is not."""
     if channel.keeps_tickets and about.occasion not in TICKETED:
         return ""
     taken = [one for one in matches(routing, about) if one.taken and channel.id in one.to]
@@ -62,12 +63,12 @@ def reason(routing: Routing, channel: Channel, about: Topic) -> str:
 
 
 def weight(severity: str) -> int:
-    """How heavy a severity is. An unknown one counts as the heaviest, so that a slip silences nothing."""
+    """Return a number that grows with severity. An unknown severity ranks highest, so that a typo silences nothing."""
     return SEVERITIES.index(severity) if severity in SEVERITIES else len(SEVERITIES)
 
 
 def _lacking(route: Route, about: Topic) -> Iterator[str]:
-    """What keeps a route from taking something."""
+    """Yield a description of each condition of a route that an event does not meet."""
     if route.occasions and about.occasion not in route.occasions:
         yield f"the route matches only {', '.join(route.occasions)}"
     for key, pattern in route.subject.items():
@@ -89,11 +90,15 @@ def _lacking(route: Route, about: Topic) -> Iterator[str]:
 
 
 def _spellings(key: str, value: str) -> tuple[str, ...]:
-    """Jenkins calls a branch ``origin/main``, and Azure ``refs/heads/main``."""
+    """Return a label's value and, for a branch, also the name without its prefix.
+
+    Jenkins calls a branch ``origin/main``, and Azure calls it ``refs/heads/main``.
+    """
     return (value, _BRANCH_PREFIX.sub("", value)) if key == "branch" else (value,)
 
 
 def _conditions(route: Route) -> tuple[tuple[str, bool, Callable[[PastScenario], bool]], ...]:
+    """Return a route's conditions on scenarios, each as a description, whether it is set, and a predicate."""
     return (
         (
             f"severity {route.severity} or higher",
@@ -112,18 +117,19 @@ def _any(patterns: Iterable[str]) -> str:
 
 
 def _like(values: Iterable[str], patterns: Iterable[str]) -> bool:
+    """Return whether any value matches any glob pattern, case-sensitively."""
     known = list(patterns)
     return any(fnmatchcase(value, pattern) for value in values for pattern in known)
 
 
 def _named(names: Iterable[str], patterns: Iterable[str]) -> bool:
-    """As above, for names of people and things, however they are spelt."""
+    """Return whether any name matches any glob pattern, ignoring differences in spelling such as case."""
     known = list(patterns)
     return any(name_like(name, pattern) for name in names for pattern in known)
 
 
 def _having(route: Route, about: Topic) -> Iterator[str]:
-    """What made a route take something, in the order of a reader's questions."""
+    """Yield a phrase for each attribute by which an event matched a route, such as its severity or owner."""
     fitting = [one for one in about.scenarios if all(holds(one) for _, wanted, holds in _conditions(route) if wanted)]
     if route.severity and fitting:
         heaviest = max(fitting, key=lambda one: weight(one.severity)).severity

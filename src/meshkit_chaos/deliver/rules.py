@@ -10,16 +10,16 @@ _DAY = 24 * 3600 * 10**9
 
 
 class NotifyRules(Struct, frozen=True, kw_only=True):
-    """When a cause is reported again, together with others, or as solved.
+    """The rules for when to send reminders, group failures, and treat a failure as resolved.
 
-    * ``storm_at``: the number of causes in one invocation, with something in common, that are reported as one
+    * ``storm_at``: the number of related causes in one invocation that are reported as one
     * ``digest_every``: the shortest time between two messages about a cause that continues
-    * ``close_after``: the number of clean results in a row that solve a cause
-    * ``reopen_within``: the time in which a solved cause that comes back is the same one again
-    * ``flapping_after``: the number of reopenings after which only a person closes the ticket
-    * ``unproven_after``: the number of results in a row without evidence (inconclusive, invalid, not run) that are reported
-      like a failure; until then only the summary mentions them
-    * ``expiring_within``: how long before its end an override is reported
+    * ``close_after``: the number of consecutive clean results that resolve a cause
+    * ``reopen_within``: the time in which a resolved cause that returns counts as the same one
+    * ``flapping_after``: the number of reopenings after which only a user closes the ticket
+    * ``unproven_after``: the number of consecutive inconclusive, invalid or not-run results that are reported like a failure;
+      until then only the summary mentions them
+    * ``expiring_within``: how long before its expiry an override is reported
     """
 
     storm_at: int = 3

@@ -1,4 +1,4 @@
-"""JSON Schema of ``chaos-notify.yaml`` and its reference as Markdown: made from the grammar, so they cannot disagree."""
+"""The JSON Schema and the Markdown reference of ``chaos-notify.yaml``, both generated from its models."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ This page lists every key of the routes file. See [value types](grammar.md#value
 
 
 def notify_schema() -> dict[str, Any]:
-    """The schema of the document, draft 7, as plain JSON values."""
+    """Return the JSON Schema (draft 7) of the routes file."""
     schema = model_schema(NotifyText, title="meshkit-chaos notify")
     for name, keys in _ONE_KEY.items():
         schema["definitions"][name]["oneOf"] = [{"required": [key]} for key in keys]
@@ -30,5 +30,5 @@ def notify_schema() -> dict[str, Any]:
 
 
 def notify_reference() -> str:
-    """``docs/reference/notify.md``: every key with its type, default and meaning."""
+    """Return the text of ``docs/reference/notify.md``, which lists every key with its type, default and meaning."""
     return "\n".join([_OPENING, *document_tables(notify_schema(), set())]).rstrip("\n") + "\n"

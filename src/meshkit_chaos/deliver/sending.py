@@ -1,7 +1,7 @@
-"""What a channel must be able to do: the protocol between the outbox and Slack, Teams, mail, webhooks and trackers.
+"""The protocol between the outbox and the senders for Slack, Teams, email, webhooks and issue trackers.
 
-A channel never retries, never sleeps and never raises for what a server does: it tries once, within its time-out, and says what
-came of it. Retries, limits and what to do when unsure belong to the outbox, so that they are the same for all.
+A sender never retries, sleeps, or raises because of a server's behaviour. It makes one attempt within its timeout, and returns
+the outcome. Retries, rate limits and unknown outcomes are handled by the outbox, so that all channels behave alike.
 """
 
 from __future__ import annotations
@@ -15,13 +15,15 @@ from meshkit_chaos.deliver.action import Action, Delivery, Look, Outcome
 from meshkit_chaos.slo import Duration
 
 WhenUnsure = Literal["repeat", "look", "hold"]
-"""What is right after an attempt that may have arrived. ``repeat``: sending again does no harm (the same key, labels or message
-id), or less harm than silence. ``look``: ask the channel first. ``hold``: a person decides.
+"""What to do after an attempt that may have arrived.
+
+``repeat``: send again, because a duplicate is harmless (it has the same key, labels or message id) or better than a lost
+message. ``look``: query the channel first. ``hold``: wait for a user to decide.
 """
 
 
 class Rate(Struct, frozen=True, kw_only=True):
-    """At most ``count`` requests in ``per``, by everybody who sends to ``bucket``."""
+    """A limit of ``count`` requests in any period of ``per``, shared by all senders that use ``bucket``."""
 
     bucket: str
     count: int
@@ -29,9 +31,9 @@ class Rate(Struct, frozen=True, kw_only=True):
 
 
 class Rendered(Struct, frozen=True, kw_only=True):
-    """What would be sent, for ``notify preview`` and goldens: never with a secret in it.
+    """The request that would be sent, without secrets, for ``notify preview`` and golden files.
 
-    ``size`` of ``budget``, in ``unit`` (bytes or characters), as the channel counts. ``dropped``: what there was no room for.
+    ``size`` and its limit ``budget`` are in ``unit``, as the channel counts. ``dropped``: the parts that were omitted to fit.
     """
 
     method: str
@@ -44,31 +46,35 @@ class Rendered(Struct, frozen=True, kw_only=True):
 
 
 class Sender(Protocol):
-    """One channel of the routes file, ready to send."""
+    """The interface for sending notifications to one channel."""
 
     @property
     def rates(self) -> tuple[Rate, ...]:
-        """Every limit that a send counts against."""
+        """The rate limits that each send counts against."""
         ...
 
     @property
-    def when_unsure(self) -> WhenUnsure: ...
+    def when_unsure(self) -> WhenUnsure:
+        """What to do after an attempt that may have arrived: send again, look it up, or hold it for a user."""
+        ...
 
     @property
     def lag(self) -> Duration:
-        """The longest time until the channel shows what it took in. Only then does ``look`` prove that nothing arrived."""
+        """The longest time until the channel shows a sent message. Only then does a lookup prove that none arrived."""
         ...
 
     def render(self, action: Action, thread: Sequence[Delivery]) -> Rendered:
-        """What ``send`` would say first, without sending or asking anything."""
+        """Return a preview of the first request that ``send`` would make, without contacting the channel."""
         ...
 
     def send(self, action: Action, thread: Sequence[Delivery]) -> Outcome:
-        """Try once. ``thread``: what was delivered before in the same thread on this channel, oldest first."""
+        """Make one attempt to send a notification. ``thread``: the earlier deliveries of its thread, oldest first."""
         ...
 
     def look(self, action: Action, thread: Sequence[Delivery]) -> Look:
-        """Whether an earlier attempt at this action arrived."""
+        """Query the channel to find out whether an earlier attempt to send this notification arrived."""
         ...
 
-    def close(self) -> None: ...
+    def close(self) -> None:
+        """Release the sender's resources."""
+        ...

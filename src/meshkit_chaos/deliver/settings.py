@@ -1,6 +1,6 @@
-"""``chaos-notify.yaml`` as frozen values, every default filled in: which channels there are, who owns what, what goes where.
+"""The immutable settings from ``chaos-notify.yaml``: channels, routes, owners and rules, with defaults filled in.
 
-Pure. A secret is only ever a reference to a variable or a file; whoever sends reads it.
+A secret appears only as a reference to an environment variable or a file, which the sender reads.
 """
 
 from __future__ import annotations
@@ -15,9 +15,10 @@ from meshkit_chaos.scenario.metric_sources import SecretRef
 
 
 class Route(Struct, frozen=True, kw_only=True):
-    """What goes to which channels. Every condition that is given must hold; within one, any of its values (globs).
+    """A rule that selects which notifications go to the channels in ``to``.
 
-    ``occasions`` empty: all. ``severity``: this or a higher one. ``subject``: globs by key, such as ``branch: main``.
+    Every condition that is set must match, and within one condition any of its globs. Empty ``occasions`` matches all events.
+    ``severity`` matches this or a higher one. ``subject`` holds globs by label, such as ``branch: main``.
     """
 
     id: str
@@ -33,7 +34,10 @@ class Route(Struct, frozen=True, kw_only=True):
 
 
 class Links(Struct, frozen=True, kw_only=True):
-    """Addresses with ``{invocation}``, ``{run}``, ``{commit}``, ``{first}`` and ``{last}`` in them; empty: no such link."""
+    """The URL templates for links in messages. An empty template means no link.
+
+    The placeholders are ``{invocation}``, ``{run}``, ``{commit}``, ``{first}`` and ``{last}``.
+    """
 
     invocation: str = ""
     compare: str = ""
@@ -41,9 +45,10 @@ class Links(Struct, frozen=True, kw_only=True):
 
 
 class Routing(Struct, frozen=True, kw_only=True):
-    """The whole of ``chaos-notify.yaml``. ``project``: what people call what is tested.
+    """The complete notification settings from ``chaos-notify.yaml``.
 
-    ``nightly``: pairs in the subject of what is summed up; empty: of every invocation.
+    ``project``: the display name of the project under test. ``nightly``: the subject labels that identify a nightly run; if
+    empty, every invocation is summarised.
     """
 
     path: str
@@ -57,9 +62,10 @@ class Routing(Struct, frozen=True, kw_only=True):
     nightly: dict[str, str] = {}
 
     def channel(self, name: str) -> Channel:
+        """Return the settings of the channel with this id."""
         return next(channel for channel in self.channels if channel.id == name)
 
     def variables(self) -> tuple[str, ...]:
-        """The environment variables that hold the channels' secrets, each once, in their order."""
+        """Return the names of the environment variables that hold the channels' secrets, without duplicates."""
         found = (value for channel in self.channels for value in structs.astuple(channel))
         return tuple(dict.fromkeys(value.env for value in found if isinstance(value, SecretRef) and value.env))

@@ -1,7 +1,8 @@
-"""Signatures of the generic webhook: how a body is signed, and how a receiver checks it. Pure.
+"""HMAC signatures for the custom webhook: signing a request body, and verifying it in a receiver.
 
-``Meshkit-Chaos-Signature: t=SECONDS,v1=HEX`` where HEX is HMAC-SHA256, with the shared secret, of ``SECONDS``, a dot, and the
-body's bytes. A receiver computes it again over the bytes *as they came*, compares in constant time, and refuses an old one.
+The header is ``Meshkit-Chaos-Signature: t=SECONDS,v1=HEX``, where HEX is the HMAC-SHA256, with the shared secret, of
+``SECONDS``, a dot, and the body. A receiver computes it over the *raw* bytes that it received, compares in constant time, and
+rejects old timestamps.
 """
 
 from __future__ import annotations
@@ -16,12 +17,12 @@ TOLERANCE_S: Final = 300
 
 
 def signature(secret: str, body: bytes, *, at_s: int) -> str:
-    """The header's value. ``at_s``: seconds since 1970 at which it is sent."""
+    """Return the value of the signature header for a webhook body that is sent at ``at_s`` (Unix seconds)."""
     return f"t={at_s},v1={_mac(secret, body, at_s)}"
 
 
 def verified(secret: str, body: bytes, header: str, *, now_s: int) -> bool:
-    """Whether the body was signed with the secret, no longer than five minutes ago (or ahead, for clocks differ)."""
+    """Return whether a webhook body was signed with the secret within five minutes of now, before or after."""
     found = re.fullmatch(r"t=([0-9]{1,12}),v1=([0-9a-f]{64})", header)
     if found is None or abs(now_s - int(found[1])) > TOLERANCE_S:
         return False
@@ -29,4 +30,5 @@ def verified(secret: str, body: bytes, header: str, *, now_s: int) -> bool:
 
 
 def _mac(secret: str, body: bytes, at_s: int) -> str:
+    """Return the hexadecimal HMAC-SHA256 of the timestamp, a dot and the body."""
     return hmac.new(secret.encode(), f"{at_s}.".encode() + body, hashlib.sha256).hexdigest()

@@ -1,8 +1,8 @@
-"""Many causes at once that are probably one: what they share, and who is left. Pure.
+"""Grouping of many related failures into storms, each of which is reported in a single message.
 
-Causes are joined only within one invocation, one kind and one environment class. First by module, then by indicator, the
-largest group first. What then still is too much has the environment in common: the rest, if it proves nothing or most of what
-was run is failing; or the groups themselves, if there are as many of them as make a storm.
+Causes are grouped only within one invocation, kind and environment class: first by module, then by indicator, the largest group
+first. The remaining causes are grouped by environment if there are enough of them, and they prove nothing or cover at least
+half of the scenarios. If there are ``storm_at`` or more groups, they are merged into one for the environment.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from meshkit_chaos.scenario.names import any_same, name_key, one_spelling
 
 @dataclass(frozen=True, slots=True)
 class Storm:
-    """``cause`` stands for all of ``occurrences``."""
+    """A group of related failures that is reported in one message. ``cause`` stands for all ``occurrences``."""
 
     cause: Cause
     occurrences: tuple[Occurrence, ...]
@@ -27,7 +27,10 @@ class Storm:
 def rolled_up(
     occurrences: Sequence[Occurrence], *, storm_at: int, scenarios: Counter[str]
 ) -> tuple[tuple[Storm, ...], tuple[Occurrence, ...]]:
-    """Storms, and the occurrences that are reported one by one. ``scenarios``: how many were run in each environment class."""
+    """Group related failures into storms. Return the storms, and the failures that are reported individually.
+
+    ``storm_at`` is the smallest group. ``totals`` counts the scenarios that ran in each environment class.
+    """
     storms: list[Storm] = []
     alone: list[Occurrence] = []
     buckets: dict[tuple[str, str], list[Occurrence]] = {}
@@ -41,6 +44,7 @@ def rolled_up(
 
 
 def _bucket(bucket: list[Occurrence], *, storm_at: int, of: int) -> tuple[list[Storm], list[Occurrence]]:
+    """Group failures of one kind and environment class into storms. Return the storms and the ungrouped rest."""
     storms: list[Storm] = []
     rest = bucket
     for what, values in (("module", modules), ("indicator", indicators)):
@@ -60,7 +64,7 @@ def _bucket(bucket: list[Occurrence], *, storm_at: int, of: int) -> tuple[list[S
 def _largest(
     occurrences: Iterable[Occurrence], values: Callable[[Occurrence], Iterable[str]]
 ) -> tuple[str, list[Occurrence]] | None:
-    """The value that most have in common, as it is written first."""
+    """Return the value that the most failures share, together with those failures, or None if none has a value."""
     groups: dict[str, list[Occurrence]] = {}
     held = [(value, occurrence) for occurrence in occurrences for value in values(occurrence)]
     written = one_spelling(sorted(value for value, _ in held))
@@ -70,31 +74,35 @@ def _largest(
 
 
 def modules(occurrence: Occurrence) -> tuple[str, ...]:
+    """Return the distinct modules that a failing scenario covers."""
     return tuple(one_spelling(occurrence.result.modules).values())
 
 
 def indicators(occurrence: Occurrence) -> tuple[str, ...]:
-    """The indicators of a cause's objective."""
+    """Return the indicators on which a failure's objective was measured."""
     measured = (one for run in occurrence.result.runs for one in run.objectives if one.name == occurrence.cause.objective)
     return tuple(dict.fromkeys(one.indicator for one in measured if one.indicator))
 
 
 def _environment(occurrences: Sequence[Occurrence]) -> str:
+    """Return "environment CLASS", the label of a storm whose failures share only their environment class."""
     return f"environment {occurrences[0].cause.environment_class}".rstrip()
 
 
 def _scenarios(occurrences: Iterable[Occurrence]) -> int:
+    """Count the distinct scenarios among these failures."""
     return len({one.cause.scenario for one in occurrences})
 
 
 def _storm(shared: str, members: Sequence[Occurrence]) -> Storm:
+    """Build a storm from failures that have ``shared`` in common, such as "module leadership"."""
     first = members[0].cause
     cause = Cause(kind=first.kind, environment_class=first.environment_class, shared=shared)
     return Storm(cause, tuple(members))
 
 
 def belongs(occurrence: Occurrence, storm: Cause) -> bool:
-    """Whether a cause would have been a part of a storm that is known."""
+    """Return whether a failure has the module, indicator or environment that an existing storm shares."""
     if (occurrence.cause.kind, occurrence.cause.environment_class) != (storm.kind, storm.environment_class):
         return False
     what, _, value = storm.shared.partition(" ")

@@ -1,7 +1,7 @@
-"""What was decided before, by thread: which are open, what they tell of, and what is still to be sent. Pure.
+"""Earlier notifications grouped into threads, with each thread's state, causes and waiting reminders.
 
-A thread on a channel is a cause, a night, a gate or an override. One of a cause begins with a failure, is open until it is told
-as recovered, and may begin again: that is its next episode.
+A thread on a channel is about a failure cause, a night, the gate or an override. A cause's thread starts with a failure and is
+open until its recovery is reported. If the failure returns, the thread starts its next episode.
 """
 
 from __future__ import annotations
@@ -23,53 +23,55 @@ GOING_ON: Final[frozenset[Occasion]] = frozenset({*BEGINNINGS, "still-failing", 
 
 @dataclass(frozen=True)
 class Thread:
-    """All that was decided in one thread on one channel, in its order."""
+    """All notifications about one topic, such as a failure cause, on one channel, in order."""
 
     key: str
     deliveries: tuple[Delivery, ...]
 
     @cached_property
     def valid(self) -> tuple[Delivery, ...]:
-        """Without what later ones said instead."""
+        """The thread's notifications, without those that later ones superseded."""
         return tuple(one for one in self.deliveries if one.state != "superseded")
 
     @property
     def last(self) -> Action | None:
+        """The thread's newest notification that was not superseded, or None."""
         return self.valid[-1].action if self.valid else None
 
     @property
     def open(self) -> bool:
+        """Whether the thread reports a failure that has not recovered yet."""
         return self.last is not None and self.last.occasion in GOING_ON
 
     @cached_property
     def episode(self) -> int:
-        """The newest episode; 0 where there was none."""
+        """The number of the newest episode (a period from a failure to its recovery), or 0 for an empty thread."""
         return max((one.action.episode for one in self.deliveries), default=0)
 
     @cached_property
     def now(self) -> tuple[Delivery, ...]:
-        """What was decided in the newest episode, superseded or not."""
+        """The notifications of the newest episode, including superseded ones."""
         newest = self.episode
         return tuple(one for one in self.deliveries if one.action.episode == newest)
 
     @property
     def turn(self) -> int:
-        """The next turn of the newest episode."""
+        """The sequence number for the next notification of the newest episode."""
         return max((one.action.turn for one in self.now), default=-1) + 1
 
     @cached_property
     def causes(self) -> tuple[Cause, ...]:
-        """Every cause that this episode reported, the thread's own first."""
+        """Every failure cause that the newest episode reported, the thread's own first."""
         return tuple(dict.fromkeys(cause for one in self.now for cause in one.action.causes))
 
     @cached_property
     def members(self) -> tuple[Cause, ...]:
-        """Of these, the ones that a result can show."""
+        """The individual failure causes of the newest episode, without the cause that stands for a storm."""
         return tuple(cause for cause in self.causes if not cause.storm)
 
     @cached_property
     def scopes(self) -> dict[tuple[str, str], tuple[Cause, ...]]:
-        """The members by what can show them: in a storm there may be thousands."""
+        """The individual causes by scenario and environment class, for fast lookup: a storm may have thousands."""
         found: dict[tuple[str, str], list[Cause]] = {}
         for cause in self.members:
             found.setdefault((cause.scenario, cause.environment_class), []).append(cause)
@@ -77,36 +79,37 @@ class Thread:
 
     @property
     def shared(self) -> Cause | None:
-        """What its members have in common, where it is a storm."""
+        """The cause that stands for the whole group if the thread reports a storm, and otherwise None."""
         return next((cause for cause in self.causes if cause.storm), None)
 
     @property
     def invocations(self) -> frozenset[str]:
+        """The ids of the invocations that the newest episode reported."""
         return frozenset(name for one in self.now for name in one.action.invocations)
 
     def covers(self, invocation: str) -> bool:
-        """Whether something was decided here of an invocation, in any episode."""
+        """Return whether any notification of this thread, in any episode, reports an invocation."""
         return any(invocation in one.action.invocations for one in self.deliveries)
 
     @property
     def branch(self) -> str | None:
-        """The branch that it reports on; None where an earlier version decided it all."""
+        """The branch that the thread reports on, or None if an earlier version created all of its notifications."""
         return next((one.action.branch for one in reversed(self.deliveries) if one.action.branch is not None), None)
 
     @property
     def said_branch(self) -> str:
-        """The branch that the first message of this episode names; empty where it names none."""
+        """The branch that the first message of the newest episode names, or ""."""
         first = self.now[0].action.message.facts if self.now else ()
         return next((fact.value for fact in first if fact.label == "branch"), "")
 
     @property
     def failed_at(self) -> int:
-        """The newest failure that this episode reported, wall-clock ns; 0 where there is none."""
+        """The time of the last failure that the newest episode reported, in wall-clock ns, or 0."""
         return max((one.action.ticket.failed_at for one in self.now if one.action.ticket), default=0)
 
     @property
     def waiting(self) -> tuple[Action, ...]:
-        """Digests that were decided and not tried yet: a newer one says the same and more."""
+        """The reminders that are waiting and have not been attempted, which a newer one can replace."""
         return tuple(
             one.action
             for one in self.now
@@ -114,12 +117,12 @@ class Thread:
         )
 
     def holds(self, cause: Cause) -> bool:
-        """Whether this episode reports a cause. Results that prove nothing count as one cause, whatever the reason."""
+        """Return whether the newest episode reports a cause. All causes that prove nothing count as the same one."""
         alike = self.scopes.get((cause.scenario, cause.environment_class), ())
         return cause in alike or (cause.kind in UNPROVEN and any(one.kind in UNPROVEN for one in alike))
 
     def next_due(self, every: Duration) -> int:
-        """When the next message may be sent, wall-clock ns. A message that nobody received does not delay it."""
+        """Return when the next reminder may be sent, in wall-clock ns. An undeliverable message does not delay it."""
         if self.waiting:
             return min(action.not_before for action in self.waiting)
         standing = [one for one in self.now if one.state != "superseded"]
@@ -129,7 +132,7 @@ class Thread:
         return max(last.action.at, last.action.not_before, last.settled_at or 0) + every.ns
 
     def reopened(self, within: Duration) -> int:
-        """How often in a row it began again within a span of having recovered."""
+        """Count how often in a row the failure returned within ``within`` of having recovered."""
         count, recovered = 0, None
         for one in self.valid:
             if one.action.occasion == "recovered":
@@ -141,7 +144,7 @@ class Thread:
 
 
 def threads(deliveries: Iterable[Delivery], channel: str, *, former: Mapping[str, str] | None = None) -> dict[str, Thread]:
-    """The threads of one channel. ``former``: ids of scenarios by their earlier ones, which older messages have."""
+    """Group one channel's notifications into threads, by key. ``renames`` maps former scenario ids to current ones."""
     found: dict[str, list[Delivery]] = {}
     for one in deliveries:
         if one.action.channel == channel:
@@ -153,6 +156,7 @@ def threads(deliveries: Iterable[Delivery], channel: str, *, former: Mapping[str
 
 
 def _renamed(delivery: Delivery, former: Mapping[str, str]) -> Delivery:
+    """Return the delivery with the former scenario ids in its causes replaced by the current ones."""
     causes = tuple(structs.replace(one, scenario=former.get(one.scenario, one.scenario)) for one in delivery.action.causes)
     return (
         delivery
@@ -162,5 +166,5 @@ def _renamed(delivery: Delivery, former: Mapping[str, str]) -> Delivery:
 
 
 def opened(key: str, found: dict[str, Thread]) -> Thread:
-    """A thread by its key, or an empty one."""
+    """Return the thread with this key, or a new empty thread."""
     return found.get(key) or Thread(key, ())

@@ -1,9 +1,7 @@
-"""One ticket per cause: what is to be done with it now. Pure.
+"""The rules that choose the next step for a failure's ticket: open, comment, reopen, close or leave it.
 
-Takes what the results ask for (``Ticket``), every ticket of that cause as the tracker shows it now, and the rules; gives one
-step with its reason. It refuses to open a second ticket beside an open one, to reopen what a person closed as not to be fixed,
-and to close before enough clean results. What people wrote, chose or assigned is never part of a step: we add comments, and we
-open and close.
+Each failure cause has one ticket. The rules never open a second ticket beside an open one, reopen one that a user closed as
+"won't fix", or close one before enough clean results. A step never changes what users wrote, chose or assigned.
 """
 
 from __future__ import annotations
@@ -22,10 +20,11 @@ WAIVER: str = "the gate stays closed unless an override accepts the failure"
 
 
 class Shown(Struct, frozen=True, kw_only=True):
-    """A ticket as the tracker shows it now. ``order`` grows with creation; instants are wall-clock ns.
+    """A ticket as the issue tracker currently shows it.
 
-    ``refused``: closed as won't fix, not planned, or the like. ``duplicate``: closed as the double of another. ``marked``: its
-    description has our marker. ``said``: that description. ``author``: who opened it.
+    ``order`` increases with creation time, and times are wall-clock ns. ``refused``: it was closed as "won't fix", "not
+    planned" or similar. ``duplicate``: it was closed as a duplicate. ``marked``: it has our marker. ``said``: its description.
+    ``author``: the account that opened it.
     """
 
     reference: str
@@ -41,9 +40,10 @@ class Shown(Struct, frozen=True, kw_only=True):
 
 
 class TicketStep(Struct, frozen=True, kw_only=True):
-    """What to do, and why. ``on``: with which ticket; None where one is opened or there is none.
+    """The next operation on a failure's ticket, with the reason.
 
-    ``doubles``: ours, to be closed as duplicates of ``on``. ``earlier``: the closed one that a new one should name.
+    ``on``: the ticket to operate on; None if one is opened or there is none. ``doubles``: our tickets to close as duplicates of
+    ``on``. ``earlier``: the closed ticket that a new one should refer to.
     """
 
     do: Doing
@@ -54,7 +54,7 @@ class TicketStep(Struct, frozen=True, kw_only=True):
 
 
 def next_step(wish: Ticket, shown: Sequence[Shown], *, rules: NotifyRules) -> TicketStep:
-    """What to do for this wish. ``shown``: all tickets of the cause, open and closed, in any order."""
+    """Choose what to do with a failure's ticket. ``tickets``: all its tickets, open and closed, in any order."""
     standing = sorted((ticket for ticket in shown if ticket.open), key=lambda ticket: ticket.order)
     if standing:
         kept, *others = standing
@@ -68,18 +68,19 @@ def next_step(wish: Ticket, shown: Sequence[Shown], *, rules: NotifyRules) -> Ti
 
 
 def _doubles(kept: Shown, others: Sequence[Shown]) -> tuple[Shown, ...]:
-    """Those that we opened too: with our marker, and by whoever opened the one that is kept."""
+    """Return the other tickets that we opened too, which have our marker and the same author as the kept one."""
     return tuple(other for other in others if other.marked and other.author == kept.author)
 
 
 def newest_closed(shown: Sequence[Shown]) -> Shown | None:
-    """The ticket that was closed last; one that was only the double of another counts where there is nothing else."""
+    """Return the ticket that was closed last. A duplicate counts only if there is no other closed ticket."""
     closed = [ticket for ticket in shown if not ticket.open]
     proper = [ticket for ticket in closed if not ticket.duplicate] or closed
     return max(proper, key=lambda ticket: (ticket.closed_at or 0, ticket.order), default=None)
 
 
 def _while_open(wish: Ticket, kept: Shown, *, rules: NotifyRules, doubles: tuple[Shown, ...]) -> TicketStep:
+    """Choose whether to comment on, close or leave the open ticket of a failure."""
     if wish.wish != "clean":
         why = "the failure changed" if wish.wish == "changed" else "the scenario still fails"
         return TicketStep(do="comment", on=kept, doubles=doubles, reason=why)
@@ -93,6 +94,7 @@ def _while_open(wish: Ticket, kept: Shown, *, rules: NotifyRules, doubles: tuple
 
 
 def _after_closing(wish: Ticket, last: Shown, *, rules: NotifyRules) -> TicketStep:
+    """Choose whether to reopen a failure's closed ticket, leave it closed, or open a new one."""
     if last.refused or last.duplicate:
         how = 'as "won\'t fix"' if last.refused else "as a duplicate"
         return TicketStep(do="leave", on=last, reason=f"a user closed the ticket {how}, so it is not reopened: {WAIVER}")

@@ -1,9 +1,8 @@
-"""What stands in a ticket, as blocks that know no markup, and the markers by which it is found again. Pure.
+"""The text of tickets and comments as markup-free blocks, and the markers by which they are found again.
 
-Takes an action and the step that is taken for it; gives blocks, the most important first, that GitHub's Markdown and Jira's
-document format are made of. ``fitted`` leaves out from the end what a tracker has no room for, and says how much that was;
-what is ``needed`` always stays. Two markers stand in every text, as lines of their own: the ticket's (the cause) and the
-delivery's (the action), so that both are found again where our own record was lost.
+Blocks are ordered by importance, and are rendered as GitHub Markdown or in Jira's document format. ``fit_blocks`` omits blocks
+from the end to fit a tracker's limit, except those that are ``needed``. Every text has two marker lines, one for the failure
+cause and one for the notification, so that both can be found if our own records are lost.
 """
 
 from __future__ import annotations
@@ -24,14 +23,14 @@ from meshkit_chaos.report.escape import clipped, one_line
 Kind = Literal["paragraph", "heading", "bullet", "code", "line", "hidden"]
 LONGEST_SPAN: Final = 2000
 LONGEST_TITLE: Final = 240
-"""GitHub takes 256 characters, Jira 255."""
+"""GitHub accepts titles of 256 characters, and Jira of 255."""
 _DIGITS: Final = 16
 _TICKET: Final = "Chaos ticket: "
 _DELIVERY: Final = "Chaos delivery: "
 
 
 class TextSpan(Struct, frozen=True, kw_only=True):
-    """A piece of text. ``url``: it is a link. ``mention``: the owner's name at the tracker, which is told."""
+    """A piece of inline ticket text. ``url`` makes it a link, and ``mention`` is a tracker account to notify."""
 
     text: str
     strong: bool = False
@@ -41,7 +40,10 @@ class TextSpan(Struct, frozen=True, kw_only=True):
 
 
 class TextBlock(Struct, frozen=True, kw_only=True):
-    """A paragraph, heading, item of a list, block of code, line of a signature, or a line that only machines see."""
+    """A block of ticket text: a paragraph, heading, bullet, code block, footer line or hidden marker.
+
+    A ``needed`` block is never omitted to fit a size limit.
+    """
 
     kind: Kind
     spans: tuple[TextSpan, ...]
@@ -49,7 +51,7 @@ class TextBlock(Struct, frozen=True, kw_only=True):
 
 
 class Owned(Struct, frozen=True, kw_only=True):
-    """Who owns the cause, as the tracker knows them. ``assignee`` empty: nobody can be assigned."""
+    """The owner of a failure as an issue tracker knows them. ``assignee`` is empty if no one can be assigned."""
 
     name: str = ""
     assignee: str = ""
@@ -57,38 +59,42 @@ class Owned(Struct, frozen=True, kw_only=True):
 
 
 def cause_of(action: Action) -> str:
-    """What the ticket is about. All test messages of a channel are about the same, so that they leave one ticket behind."""
+    """Return the text that identifies what a notification's ticket is about, normally the failure's key.
+
+    All test messages of a channel have the same topic, so that they create only one ticket.
+    """
     if action.occasion == "test":
         return f"test message of {action.channel}"
     return action.scoped(action.message.cause or action.thread)
 
 
 def ticket_key(action: Action) -> str:
-    """What marks the ticket of this cause: 16 hexadecimal digits."""
+    """Return the 16-digit hexadecimal key that marks the ticket of a notification's failure cause."""
     return sha256(cause_of(action).encode("utf-8", "replace")).hexdigest()[:_DIGITS]
 
 
 def delivery_key(action: Action) -> str:
-    """What marks the text that this action left."""
+    """Return the 16-digit hexadecimal key that marks the description or comment that a notification wrote."""
     return sha256(action.scoped(action.key).encode("utf-8", "replace")).hexdigest()[:_DIGITS]
 
 
 def ticket_label(key: str) -> str:
+    """Return the tracker label for a ticket key."""
     return f"chaos-{key}"
 
 
 def marks_ticket(text: str, key: str) -> bool:
-    """Whether a whole line of the text says that it is this ticket."""
+    """Return whether a whole line of the text is the marker of the ticket with this key."""
     return _has_line(text, _TICKET, key)
 
 
 def marks_delivery(text: str, key: str) -> bool:
-    """Whether a whole line of the text says that this action left it."""
+    """Return whether a whole line of the text is the marker of the notification with this key."""
     return _has_line(text, _DELIVERY, key)
 
 
 def _has_line(text: str, label: str, key: str) -> bool:
-    """The visible line, or the hidden one; a quoted or longer line is not it."""
+    """Return whether a whole line of the text is the visible or hidden marker. A quoted line does not count."""
     name = label.split()[1].rstrip(":")
     visible = rf"{re.escape(label)}`?{key}`?"
     hidden = rf"<!-- meshkit-chaos(?: [a-z]+=[0-9a-f]+)*? {name}={key}(?: [a-z]+=[0-9a-f]+)* -->"
@@ -97,11 +103,12 @@ def _has_line(text: str, label: str, key: str) -> bool:
 
 
 def title_of(message: Message) -> str:
+    """Return a message's title as one line that fits the title of a ticket."""
     return clipped(one_line(message.title), LONGEST_TITLE) or "(no title)"
 
 
 def opening(action: Action, step: TicketStep, owned: Owned) -> tuple[TextBlock, ...]:
-    """The description of a new ticket."""
+    """Build the description of a new ticket: the message, the owner, the reason and the markers."""
     blocks = [*_told(action.message)]
     if step.earlier is not None:
         blocks.insert(
@@ -118,7 +125,7 @@ def opening(action: Action, step: TicketStep, owned: Owned) -> tuple[TextBlock, 
 
 
 def answer(action: Action, step: TicketStep) -> tuple[TextBlock, ...]:
-    """A comment on the ticket that is there."""
+    """Build the comment for an existing ticket: the reason for the step, the message and the markers."""
     said = {"reopen": "Reopened: ", "close": "Closed: "}.get(step.do, "")
     sentence = f"{said}{step.reason}."
     first = _paragraph(TextSpan(text=sentence[:1].upper() + sentence[1:], strong=True), needed=True)
@@ -126,12 +133,13 @@ def answer(action: Action, step: TicketStep) -> tuple[TextBlock, ...]:
 
 
 def farewell(action: Action, kept: Shown) -> tuple[TextBlock, ...]:
-    """The comment on a ticket of ours that is closed as a duplicate."""
+    """Build the comment for a ticket that is closed as a duplicate of ``kept``."""
     text = "This ticket duplicates an older ticket for the same failure. Updates continue in "
     return (_paragraph(TextSpan(text=text), _ticket_link(kept), TextSpan(text="."), needed=True), *_signature(action))
 
 
 def _told(message: Message) -> list[TextBlock]:
+    """Convert a message's lead, facts, trend, links, command and sections to ticket text blocks."""
     blocks = [_paragraph(TextSpan(text=_short(message.lead) or title_of(message)), needed=True)]
     for fact in message.facts:
         value = TextSpan(text=_short(fact.value), code=True) if fact.value.strip() else TextSpan(text="(nothing)")
@@ -140,7 +148,7 @@ def _told(message: Message) -> list[TextBlock]:
         blocks.append(_paragraph(TextSpan(text=_short(sparkline(message.trend)), code=True)))
     for link in message.links:
         blocks.append(_bullet(TextSpan(text=_short(link.text), url=safe_url(link.url))))
-    if message.command.strip() and len(message.command) <= LONGEST_SPAN:  # half a command is another one
+    if message.command.strip() and len(message.command) <= LONGEST_SPAN:  # a truncated command is unsafe to run
         blocks.append(_heading(message.command_label))
         blocks.append(TextBlock(kind="code", spans=(TextSpan(text=_unmarked(message.command)),)))
     for section in message.sections:
@@ -149,11 +157,13 @@ def _told(message: Message) -> list[TextBlock]:
 
 
 def _section(section: Section) -> list[TextBlock]:
+    """Convert a message section to a heading and bullets, or to nothing if it has no items."""
     points = [_bullet(TextSpan(text=_short(point.text), url=safe_url(point.url))) for point in section.points]
     return [_heading(_short(section.heading)), *points] if points else []
 
 
 def _signature(action: Action) -> tuple[TextBlock, ...]:
+    """Return the footer of a ticket text, with the hidden and visible markers of the ticket and the notification."""
     ticket, delivery = ticket_key(action), delivery_key(action)
     hidden = TextSpan(text=f"<!-- meshkit-chaos ticket={ticket} delivery={delivery} -->")
     return (
@@ -165,14 +175,17 @@ def _signature(action: Action) -> tuple[TextBlock, ...]:
 
 
 def safe_url(url: str) -> str:
-    """The address if it may be a link: http or https, and nothing in it that could end it; else nothing."""
+    """Return the URL if it is HTTP or HTTPS and has no character that could end a link, and otherwise ""."""
     return url if re.fullmatch(r"https?://[A-Za-z0-9\-._~:/?#@!$&+,;=%]{1,1900}", url) else ""
 
 
 def fitted(
     blocks: Sequence[TextBlock], *, size: Callable[[TextBlock], int], budget: int
 ) -> tuple[tuple[TextBlock, ...], tuple[str, ...]]:
-    """What there is room for, in order, and what was left out. ``size``: of one block with what parts it from the next."""
+    """Omit optional blocks from the end until the text fits ``budget``. Return the blocks, and what was omitted.
+
+    ``size`` measures one block, including its separator. A note in the text gives the number of omitted blocks.
+    """
     note = _line(TextSpan(text=f"{len(blocks)} parts were omitted to fit the size limit."))
     room = budget - size(note) - sum(size(block) for block in blocks if block.needed)
     kept: list[TextBlock] = []
@@ -195,33 +208,40 @@ def fitted(
 
 
 def _short(text: str) -> str:
+    """Sanitise text for a ticket, and truncate it to the maximum length of a span."""
     return clipped(_plain(text), LONGEST_SPAN)
 
 
 def _plain(text: str) -> str:
+    """Return text as one printable line that cannot be mistaken for one of our markers."""
     return _unmarked(one_line(text))
 
 
 def _unmarked(text: str) -> str:
-    """Foreign text in which no line can be taken for a marker of ours."""
+    """Alter untrusted text so that none of its lines can be mistaken for one of our ticket markers."""
     return re.sub(r"(?i)(chaos (?:ticket|delivery)):", r"\1 :", text.replace("<!--", "<! --"))
 
 
 def _ticket_link(ticket: Shown) -> TextSpan:
+    """Return a text span that links to a ticket."""
     return TextSpan(text=f"ticket {ticket.reference}", url=safe_url(ticket.url))
 
 
 def _paragraph(*spans: TextSpan, needed: bool = False) -> TextBlock:
+    """Return a paragraph block. A ``needed`` block is never omitted to fit a size limit."""
     return TextBlock(kind="paragraph", spans=spans, needed=needed)
 
 
 def _bullet(*spans: TextSpan) -> TextBlock:
+    """Return a bullet list item of ticket text."""
     return TextBlock(kind="bullet", spans=spans)
 
 
 def _heading(text: str) -> TextBlock:
+    """Return a heading block of ticket text."""
     return TextBlock(kind="heading", spans=(TextSpan(text=text),))
 
 
 def _line(*spans: TextSpan, needed: bool = False) -> TextBlock:
+    """Return a footer line of ticket text. A ``needed`` block is never omitted to fit a size limit."""
     return TextBlock(kind="line", spans=spans, needed=needed)

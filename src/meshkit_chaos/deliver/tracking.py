@@ -1,8 +1,8 @@
-"""A tracker as a channel: find the ticket of a cause, decide its next step, take it, and say what came of it.
+"""The sender for issue trackers, which finds a failure's ticket, then opens, comments on, reopens or closes it.
 
-Takes a ``Tracker`` (GitHub, Jira) that knows how things are asked for there; gives a ``Sender``. A ticket is found by our own
-record first, then by its label and its marker. Sending is safe to repeat once the tracker shows what it took in: every text
-holds the key of its delivery, and one that is there is not written again. Raises nothing for what a tracker does.
+It wraps a ``Tracker`` (GitHub or Jira). A ticket is found by our own records, and by its label or marker. Sending is safe to
+repeat once the tracker shows what it received: every text contains the key of its notification, and is not written again if it
+is already there. A tracker's failure is returned as an outcome, and never raised.
 """
 
 from __future__ import annotations
@@ -47,12 +47,12 @@ from meshkit_chaos.scenario.names import same_name
 from meshkit_chaos.slo import Duration
 
 _MARGIN_NS: Final = 3600 * 10**9
-"""How far the tracker's clock may be behind ours: comments are read from this long before the decision on."""
+"""How far the tracker's clock may be behind ours. Comments are read from this long before the decision."""
 _DID: Final = {"comment": "commented", "reopen": "reopened", "close": "closed", "leave": "left"}
 
 
 class TrackerStopped(Exception):
-    """A tracker's answer that ends an attempt."""
+    """A failed request to an issue tracker, which ends the attempt with ``outcome``."""
 
     def __init__(self, outcome: Again | Unsure | Refused) -> None:
         super().__init__(outcome.why)
@@ -60,7 +60,7 @@ class TrackerStopped(Exception):
 
 
 class TicketDraft(Struct, frozen=True, kw_only=True):
-    """A ticket that is about to be opened. ``key`` marks it; ``labels`` are the cause's own, beside the channel's."""
+    """A ticket that is about to be opened. ``key`` is its marker, and ``labels`` are added to the channel's labels."""
 
     title: str
     blocks: tuple[TextBlock, ...]
@@ -70,48 +70,77 @@ class TicketDraft(Struct, frozen=True, kw_only=True):
 
 
 class Opened(Struct, frozen=True, kw_only=True):
+    """The id and URL of a newly created ticket, with a note about any fields that the tracker rejected."""
+
     reference: str
     url: str
     note: str = ""
 
 
 class Tracker(Protocol):
-    """What a tracker can do. Each call is one attempt, and raises ``TrackerStopped`` where it did not succeed."""
+    """The interface of an issue tracker client. Each call is one attempt, and raises ``TrackerError`` if it fails."""
 
     @property
-    def rates(self) -> tuple[Rate, ...]: ...
+    def rates(self) -> tuple[Rate, ...]:
+        """The rate limits that each delivery to the tracker counts against."""
+        ...
 
     @property
-    def lag(self) -> Duration: ...
+    def lag(self) -> Duration:
+        """The longest time until the tracker lists a new ticket."""
+        ...
 
     def owned(self, owner: Owner) -> Owned:
-        """How the tracker knows an owner."""
+        """Return the account by which the tracker assigns and mentions an owner."""
         ...
 
     def fetch(self, reference: str) -> Shown | None:
-        """One ticket, or None where it is not there any more."""
+        """Fetch a ticket by its id. Return None if it no longer exists."""
         ...
 
     def marked(self, key: str) -> Sequence[Shown]:
-        """Every ticket with the cause's label, or where there is none, with its marker."""
+        """Return all tickets with the label for this ticket key or, if there are none, with its marker."""
         ...
 
     def comments(self, reference: str, *, since: int) -> Iterable[str]:
-        """The comments since then, as plain text or markup with the markers' lines whole."""
+        """Return a ticket's comments from ``since`` (wall-clock ns) on, as text whose marker lines are intact."""
         ...
 
-    def drafted(self, draft: TicketDraft) -> Rendered: ...
-    def open(self, draft: TicketDraft) -> Opened: ...
-    def said(self, reference: str, blocks: Sequence[TextBlock]) -> Rendered: ...
-    def say(self, reference: str, blocks: Sequence[TextBlock]) -> None: ...
-    def reopen(self, reference: str) -> None: ...
-    def close(self, reference: str) -> None: ...
-    def close_double(self, reference: str, *, kept: Shown) -> None: ...
+    def drafted(self, draft: TicketDraft) -> Rendered:
+        """Return a preview of the request that would create a ticket."""
+        ...
+
+    def open(self, draft: TicketDraft) -> Opened:
+        """Create a ticket."""
+        ...
+
+    def said(self, reference: str, blocks: Sequence[TextBlock]) -> Rendered:
+        """Return a preview of the request that would add a comment to a ticket."""
+        ...
+
+    def say(self, reference: str, blocks: Sequence[TextBlock]) -> None:
+        """Add a comment to a ticket."""
+        ...
+
+    def reopen(self, reference: str) -> None:
+        """Reopen a closed ticket."""
+        ...
+
+    def close(self, reference: str) -> None:
+        """Close a ticket as resolved."""
+        ...
+
+    def close_double(self, reference: str, *, kept: Shown) -> None:
+        """Close a ticket as a duplicate of ``kept``."""
+        ...
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Tickets:
-    """The ``Sender`` of a tracker. It looks before it repeats, for a ticket that is opened twice is seen by everybody."""
+    """A ``Sender`` that maintains one ticket per failure cause in an issue tracker.
+
+    After an unknown outcome, it checks the tracker before sending again, because everyone would see a duplicate ticket.
+    """
 
     tracker: Tracker
     rules: NotifyRules
@@ -119,21 +148,27 @@ class Tickets:
 
     @property
     def rates(self) -> tuple[Rate, ...]:
+        """The rate limits of the issue tracker."""
         return self.tracker.rates
 
     @property
     def when_unsure(self) -> WhenUnsure:
+        """The policy after an attempt with an unknown outcome, which is to check the tracker before sending again."""
         return "look"
 
     @property
     def lag(self) -> Duration:
+        """The longest time until the tracker lists a new ticket."""
         return self.tracker.lag
 
     def close(self) -> None:
-        """Nothing is kept open."""
+        """Do nothing, because the sender keeps no connection open."""
 
     def render(self, action: Action, thread: Sequence[Delivery]) -> Rendered:
-        """The first text that would be written, if the tracker shows what our record says; ``…`` is a ticket without record."""
+        """Return a preview of the ticket or comment that would be written, assuming that our records are current.
+
+        A ticket that we have no record of is shown as ``…``.
+        """
         wish = _wish(action)
         known = _recorded(thread)
         if known is None and wish is not None and wish.wish != "clean":
@@ -148,7 +183,7 @@ class Tickets:
         return self.tracker.said(on.reference, answer(action, step))
 
     def send(self, action: Action, thread: Sequence[Delivery]) -> Outcome:
-        """Take the next step of the ticket's life."""
+        """Open, comment on, reopen or close the ticket of the notification's failure."""
         wish = _wish(action)
         if wish is None:
             why = f"an issue tracker accepts only messages about a failure, not the event type {action.occasion}"
@@ -160,7 +195,7 @@ class Tickets:
             return _after(done, stopped.outcome)
 
     def look(self, action: Action, thread: Sequence[Delivery]) -> Look:
-        """Whether the ticket shows what this action was to leave there: the text and the state."""
+        """Check whether the ticket already has this notification's text, and the state that it should leave."""
         wish = _wish(action)
         if wish is None:
             return NotThere()
@@ -176,7 +211,7 @@ class Tickets:
             return CannotLook(why=stopped.outcome.why, retry=not isinstance(stopped.outcome, Refused))
 
     def _sent(self, action: Action, wish: Ticket, thread: Sequence[Delivery], done: list[str]) -> Receipt:
-        """``done`` grows with everything that the tracker took in."""
+        """Choose and perform the next step for a failure's ticket. Completed changes are appended to ``done``."""
         shown = self._shown(action, thread)
         step = next_step(wish, shown, rules=self.rules)
         if step.on is not None:
@@ -192,13 +227,14 @@ class Tickets:
         return _receipt(_DID[step.do], step.on, note=step.reason)
 
     def _opened(self, action: Action, step: TicketStep) -> Receipt:
+        """Create the ticket for a notification. The ticket of a test message is closed again at once."""
         found = self.tracker.open(self._draft(action, step))
         if action.occasion == "test":
             self.tracker.close(found.reference)
         return Receipt(did="opened", reference=found.reference, url=found.url, note=found.note)
 
     def _answered(self, action: Action, step: TicketStep, on: Shown, done: list[str]) -> None:
-        """The comment first, then the state: what breaks off in between is finished by sending again."""
+        """Comment on a ticket, and then reopen or close it. Sending again completes an interrupted update."""
         if not self._is_told(action, on):
             self.tracker.say(on.reference, answer(action, step))
             done.append("commented")
@@ -208,6 +244,7 @@ class Tickets:
             self.tracker.close(on.reference)
 
     def _close_doubles(self, action: Action, kept: Shown, doubles: Iterable[Shown], done: list[str]) -> None:
+        """Close each duplicate ticket with a comment that links to ``kept``. Completed changes are appended to ``done``."""
         for double in doubles:
             if not self._is_told(action, double):
                 self.tracker.say(double.reference, farewell(action, kept))
@@ -216,7 +253,7 @@ class Tickets:
             done.append("closed")
 
     def _shown(self, action: Action, thread: Sequence[Delivery]) -> list[Shown]:
-        """Every ticket of the cause: what our record names, as it is now, and what the tracker lists."""
+        """Return all tickets of a notification's failure: those that the tracker lists, and the one in our records."""
         found = {ticket.reference: ticket for ticket in self.tracker.marked(ticket_key(action))}
         recorded = _recorded(thread)
         ticket = self.tracker.fetch(recorded.reference) if recorded is not None else None
@@ -225,10 +262,12 @@ class Tickets:
         return list(found.values())
 
     def _is_told(self, action: Action, on: Shown) -> bool:
+        """Return whether the ticket already has the comment for this notification."""
         key = delivery_key(action)
         return any(marks_delivery(text, key) for text in self.tracker.comments(on.reference, since=action.at - _MARGIN_NS))
 
     def _draft(self, action: Action, step: TicketStep) -> TicketDraft:
+        """Build the title, description, labels and assignee of a new ticket for a notification."""
         ticket = action.ticket
         name = (ticket.owner if ticket else "") or next(iter(action.message.mention), "")
         owner = next((owner for owner in self.owners if same_name(owner.name, name)), None)
@@ -243,34 +282,39 @@ class Tickets:
 
 
 def _wish(action: Action) -> Ticket | None:
+    """Return a notification's issue tracker data, or None. A test message counts as a failure."""
     if action.ticket is None and action.occasion == "test":
         return Ticket(wish="failing", failed_at=action.at)
     return action.ticket
 
 
 def _recorded(thread: Sequence[Delivery]) -> Receipt | None:
-    """What our record says of the ticket that it names last."""
+    """Return the thread's newest receipt that names a ticket, or None."""
     named = [earlier.receipt for earlier in thread if earlier.receipt is not None and earlier.receipt.reference]
     return named[-1] if named else None
 
 
 def _place(url: str) -> str:
-    """The repository or site of a ticket's address. A channel may have got another one since: numbers mean others there."""
+    """Return the repository or site part of a ticket's URL.
+
+    The channel may since have moved to another one, where the same number is a different ticket.
+    """
     return url.rpartition("/")[0]
 
 
 def _opened_by(action: Action, shown: Iterable[Shown]) -> Shown | None:
-    """The oldest ticket whose description this action wrote."""
+    """Return the oldest ticket whose description this notification wrote, or None."""
     key = delivery_key(action)
     return min((one for one in shown if marks_delivery(one.said, key)), key=lambda one: one.order, default=None)
 
 
 def _after(done: list[str], outcome: Again | Unsure | Refused) -> Outcome:
-    """Half of it arrived: it is not sent again before the tracker shows that half."""
+    """Turn a retry into ``MaybeDelivered`` if some changes were already made, so that the tracker is checked first."""
     if done and isinstance(outcome, Again):
         return Unsure(why=f"{' and '.join(dict.fromkeys(done))}, then {outcome.why}")
     return outcome
 
 
 def _receipt(did: str, on: Shown, *, note: str = "") -> Receipt:
+    """Build the receipt for an operation on a ticket, such as "commented"."""
     return Receipt(did=did, reference=on.reference, url=on.url, note=note)

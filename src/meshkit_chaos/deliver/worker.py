@@ -1,9 +1,9 @@
-"""Emptying the outbox: one courier for each channel, side by side, so that a slow or dead channel stops no other.
+"""The workers that drain the outbox, one per channel in parallel, so that a slow channel blocks no other.
 
-A courier takes a step at a time (claim, send or look, settle) and says when the next one is worth while; it never sleeps, so
-a whole outbox is tried in virtual time. ``flush`` is the thin shell around couriers: threads, pauses, a deadline, and a way
-to stop after the request that is under way. What a sender raises is a mistake of ours: it may have arrived, the row says so,
-and the caller is told.
+A worker does one step at a time (claim, send or look up, record the outcome), and returns when to do the next. It never sleeps,
+so a whole outbox can be tested in virtual time. ``flush`` adds the threads, the pauses, a deadline, and a way to stop after the
+current request. An exception from a sender is our bug: the row records that the message may have arrived, and the observer is
+notified.
 """
 
 from __future__ import annotations
@@ -31,30 +31,37 @@ PATIENCE: Final = Patience()
 
 
 class Watching(Protocol):
-    """Who hears of every attempt, from any thread. ``bug``: a sender raised instead of answering."""
+    """An observer of delivery attempts, whose methods may be called from any thread."""
 
-    def tried(self, delivery: Delivery) -> None: ...
-    def bug(self, delivery: Delivery, error: Exception) -> None: ...
+    def tried(self, delivery: Delivery) -> None:
+        """Handle the result of one delivery attempt."""
+        ...
+
+    def bug(self, delivery: Delivery, error: Exception) -> None:
+        """Handle an exception that a sender raised instead of returning an outcome."""
+        ...
 
 
 @dataclass(slots=True)
 class Heard:
-    """Keeps what it hears: for whoever wants to know at the end."""
+    """A delivery observer that collects all attempts and exceptions for later inspection."""
 
     attempts: list[Delivery] = field(default_factory=list)
     bugs: list[Exception] = field(default_factory=list)
 
     def tried(self, delivery: Delivery) -> None:
+        """Record a delivery attempt."""
         self.attempts.append(delivery)
 
     def bug(self, delivery: Delivery, error: Exception) -> None:
+        """Record an exception that a sender raised."""
         del delivery
         self.bugs.append(error)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Going:
-    """How couriers go about it."""
+    """The options of outbox workers: retry policy, source of randomness, secret redaction and worker name."""
 
     patience: Patience = PATIENCE
     chance: Chance = random.random
@@ -63,7 +70,7 @@ class Going:
 
 
 class Courier:
-    """Brings what waits for one channel there."""
+    """A worker that sends the due outbox notifications of one channel."""
 
     def __init__(self, channel: str, sender: Sender, outbox: Outbox, *, going: Going, watching: Watching) -> None:
         self._sender = sender
@@ -76,7 +83,10 @@ class Courier:
         )
 
     def step(self) -> Wait | Delivery | None:
-        """One row a step further; when to ask again; or None where nothing is left to do. Raises HistoryProblem."""
+        """Process one outbox row and return its delivery. Otherwise, return when to try again, or None if no work is left.
+
+        Raises HistoryProblem.
+        """
         retry = self._outbox.database.retry
         with self._outbox.turn:
             claim = retry(self._claims.claim, f"{self._worker}/{secrets.token_hex(4)}")
@@ -89,18 +99,19 @@ class Courier:
         return delivery
 
     def _attempt(self, claim: Claim) -> Outcome | Look:
+        """Send or look up a claimed notification. A sender's exception is reported, and gives an unknown outcome."""
         try:
             if claim.do == "look":
                 return self._sender.look(claim.delivery.action, claim.thread)
             return self._sender.send(claim.delivery.action, claim.thread)
-        except Exception as error:  # noqa: BLE001  # whatever a sender raises, what it sent may have arrived
+        except Exception as error:  # noqa: BLE001  # the message may have arrived anyway
             self._watching.bug(claim.delivery, error)
             why = f"internal error: {type(error).__name__}"
             return CannotLook(why=why, retry=True) if claim.do == "look" else Unsure(why=why)
 
 
 def worker_name() -> str:
-    """Who this process is, for people who look at a row that it has."""
+    """Return "HOST:PID", which shows users the process that has claimed an outbox row."""
     return f"{socket.gethostname()}:{os.getpid()}"
 
 
@@ -114,10 +125,10 @@ def flush(
     going: Going | None = None,
     stop: threading.Event | None = None,
 ) -> None:
-    """Send whatever waits for these channels, until nothing is left that is due within ``wait`` from now, or ``stop`` is
-    set.
+    """Send these channels' pending notifications, until none is due within ``wait`` from now or ``stop`` is set.
 
-    Rows that others send meanwhile are waited for. Raises the first HistoryProblem, when every courier has ended.
+    This also waits for rows that other processes are sending. The first error, such as HistoryProblem, is raised after all
+    workers have ended.
     """
     over = stop or threading.Event()
     deadline = clock.monotonic_ns() + wait.ns
@@ -134,6 +145,7 @@ def flush(
 
 
 def _bring(step: Callable[[], Wait | Delivery | None], *, deadline: int, clock: Clock, over: threading.Event) -> None:
+    """Call ``step`` repeatedly, pausing as it requests, until no work is due before the deadline or ``stop`` is set."""
     while not over.is_set():
         done = step()
         if done is None:
@@ -146,4 +158,4 @@ def _bring(step: Callable[[], Wait | Delivery | None], *, deadline: int, clock: 
 
 
 _LONGEST_PAUSE: Final = 30 * SECOND
-"""The longest sleep before the outbox is checked again: other senders may have changed something."""
+"""The longest sleep before the outbox is checked again, because other workers may have changed it."""

@@ -1,1 +1,4 @@
-"""Environments deploy, observe and act on a mesh through levers. They know no fault catalogue."""
+"""Environments deploy and observe the system under test, and act on it through levers.
+
+This package does not depend on the fault catalogue.
+"""

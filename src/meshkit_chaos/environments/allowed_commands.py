@@ -1,4 +1,7 @@
-"""Commands of the operator about one member: run only where they were allowed, secrets filled in, and told without them."""
+"""Run user-configured commands for a member, if they were allowed.
+
+Secrets are filled into the arguments and redacted from the output.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +24,10 @@ from meshkit_chaos.slo import Duration
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Runner:
-    """``folder``: where commands run, and what relative paths of programs are relative to."""
+    """A runner for user-configured commands that enforces the allowlist and redacts secrets.
+
+    ``folder`` is the working directory of the commands, and the base of relative program paths.
+    """
 
     secrets: Secrets
     may_run: Allowed
@@ -30,13 +36,16 @@ class Runner:
 
     @classmethod
     def beside(cls, document: str, *, secrets: Secrets, may_run: Allowed, reach: Reach = FROM_HERE) -> Runner:
-        """For commands that stand in a document: they run in its folder."""
+        """Create a runner for the commands of the YAML file at ``path``. They run in the directory of that file."""
         return cls(secrets=secrets, may_run=may_run, folder=Path(document).parent, reach=reach)
 
     async def run_here(
         self, argv: tuple[str, ...], *, what: str, spec: MemberSpec, marker: str, within: Duration, ledger: Ledger
     ) -> Ended:
-        """With this process's own variables, and the marker, so that it ends with the members when nobody else can end it."""
+        """Run a command for one member, with this process's environment variables and the environment's marker.
+
+        The marker ensures that teardown kills the command along with the members if nothing else can stop it.
+        """
         env = {**os.environ, MARKER_VARIABLE: marker}
         return await self.run(argv, what=what, values=spec.values, env=env, within=within, ledger=ledger)
 
@@ -50,7 +59,10 @@ class Runner:
         within: Duration,
         ledger: Ledger | None = None,
     ) -> Ended:
-        """Run one; neither its words nor what went wrong with it tell a secret. Raises CannotRun, EnvironmentProblem."""
+        """Fill in a command's templates and secrets, run it, and redact secrets from its output and errors.
+
+        Raises CannotRun if the command was not allowed, and EnvironmentProblem if it cannot be run or times out.
+        """
         if argv not in self.may_run:
             raise CannotRun(f"{what} was not allowed: {list(argv)}", hint="allow it with --allow-commands")
         hide = self.secrets.redactor.text

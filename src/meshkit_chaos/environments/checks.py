@@ -1,4 +1,7 @@
-"""Run one check against one member. A failed check is a result that says what was received; only our own bugs raise."""
+"""Run one HTTP, TCP or command check against one member.
+
+A failed check returns a result that describes what was received. Only bugs in this tool raise exceptions.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +31,7 @@ from meshkit_chaos.slo.json_path import ABSENT, dotted_key_hint, value_at
 _LARGEST_ANSWER: Final = 1024 * 1024
 _PIECE: Final = 65536
 _QUOTED: Final = 4096
-"""How much of an answer is kept. It is shortened further only once secrets have been removed from it."""
+"""The amount of a response that is kept. It is shortened further only after secrets have been redacted."""
 _LONGEST_DETAIL: Final = 160
 _QUOTED_NUMBER: Final = re.compile(r"-?[0-9]{1,300}(\.[0-9]{1,300})?", re.ASCII)
 
@@ -44,9 +47,9 @@ async def run_secretly(
     marker: str = "",
     reach: Reach = FROM_HERE,
 ) -> CheckResult:
-    """Fill the templates, secrets last, and run it; what it saw is told without any secret.
+    """Fill in a check's templates and then its secrets, run it, and redact secrets from the result.
 
-    A command that the operator did not allow is not run.
+    A command that the user did not allow is not run.
     """
     if isinstance(check, CommandCheck) and check.argv not in may_run:
         return not_checked(f"the command {check.argv[0]!r} was not allowed (--allow-commands)")
@@ -56,23 +59,25 @@ async def run_secretly(
 
 
 def not_checked(reason: str) -> CheckResult:
-    """The result of a check that never reached the member. A probe records it as unknown."""
+    """Return the failed result of a check that never reached the member. A probe records it as unknown."""
     instrument_failed(reason)
     return CheckResult(False, reason)
 
 
 def command_result(program: str, status: int, output: str) -> CheckResult:
-    """``output`` is the end of what the command printed."""
+    """Build the result of a command check from the exit code and the end of the command's output."""
     last_line = output.strip().rpartition("\n")[2] if status else ""
     return CheckResult(status == 0, f"{program!r} exited with code {status}" + (f": {last_line}" if last_line else ""))
 
 
 def _one_line(text: str) -> str:
+    """Collapse text into one printable line of limited length."""
     line = " ".join("".join(one if one.isprintable() else " " for one in text).split())
     return line if len(line) <= _LONGEST_DETAIL else line[: _LONGEST_DETAIL - 1] + "…"
 
 
 def _quoted(data: bytes | bytearray) -> str:
+    """Decode the start of a response for use in a message."""
     return data[:_QUOTED].decode(errors="replace").strip() or "(empty)"
 
 
@@ -84,9 +89,10 @@ async def run_check(
     marker: str = "",
     reach: Reach = FROM_HERE,
 ) -> CheckResult:
-    """Run it; a member that does not answer within ``timeout`` has failed. A command bears ``marker``, where one is given.
+    """Run a check whose templates are filled in. It fails if the member does not respond within ``timeout``.
 
-    ``reach``: from where TCP is connected and commands are run; ``client`` knows it by itself.
+    A command gets ``marker`` in its environment, if one is given. ``reach`` is the network location from which TCP connections
+    are opened and commands are run; ``client`` is already bound to that location.
     """
     received = bytearray()
     try:
@@ -104,7 +110,7 @@ async def run_check(
 
 
 async def _http(check: HttpCheck, client: httpx2.AsyncClient) -> CheckResult:
-    """It succeeds only once the whole response has arrived."""
+    """Run an HTTP check. It succeeds only once the whole response has arrived."""
     began = ""
     try:
         asked = client.stream(check.method, check.url, content=check.body, headers=check.headers, extensions={**ONLY_LOOKS})
@@ -123,7 +129,7 @@ async def _http(check: HttpCheck, client: httpx2.AsyncClient) -> CheckResult:
 
 
 def _wanted(check: HttpCheck, answer: httpx2.Response) -> float:
-    """After how many bytes the check has failed whatever follows."""
+    """Return the number of body bytes after which the check has failed, whatever follows."""
     if answer.status_code not in check.status:
         return 0
     return math.inf if check.path is None else _LARGEST_ANSWER
@@ -143,6 +149,7 @@ async def _read(answer: httpx2.Response, *, up_to: float) -> bytes:
 
 
 def _compare(check: HttpCheck, data: bytes) -> CheckResult:
+    """Parse a response body as JSON and compare the value at ``check.path`` with the expected value."""
     assert check.path is not None
     try:
         document = json.loads(data)
@@ -155,6 +162,7 @@ def _compare(check: HttpCheck, data: bytes) -> CheckResult:
 
 
 def _fits(check: HttpCheck, found: object, document: object) -> bool:
+    """Return whether a value in a JSON response satisfies the check's ``equals`` or ``equals_path``."""
     if check.equals_path is not None:
         expected = value_at(document, check.equals_path)
         return found == expected and expected is not ABSENT
@@ -164,18 +172,22 @@ def _fits(check: HttpCheck, found: object, document: object) -> bool:
 
 
 def _number(found: object) -> float | None:
-    """Also one that stands in quotes, as many servers write large numbers."""
+    """Convert a JSON value to a float, or return None if it is not a number.
+
+    Quoted numbers are accepted, because many servers write large numbers that way.
+    """
     if isinstance(found, bool) or not (isinstance(found, int | float) or _QUOTED_NUMBER.fullmatch(str(found))):
         return None
-    return float(str(found))  # by its text: a whole number of any length has one
+    return float(str(found))  # via str, because float() overflows on huge ints
 
 
 def _written(found: object) -> str:
-    """As it stands in the answer, and so in documents: ``true``, where Python says ``True``."""
+    """Format a value as it appears in JSON and YAML: ``true`` rather than ``True``."""
     return {True: "true", False: "false"}[found] if isinstance(found, bool) else str(found)
 
 
 async def _tcp(check: TcpCheck, reach: Reach, received: bytearray) -> CheckResult:
+    """Connect to the check's address and, if the check expects a response, read it into ``received``."""
     host, _, port = check.address.rpartition(":")
     if not port.isdecimal():
         return CheckResult(False, f"{check.address!r} is not host:port")
@@ -194,7 +206,11 @@ async def _tcp(check: TcpCheck, reach: Reach, received: bytearray) -> CheckResul
 
 
 async def _talk(check: TcpCheck, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, answer: bytearray) -> CheckResult:
-    """Send the request. Read into ``answer`` until it has the expected text, the other end closes, or it is too long."""
+    """Send the request of a TCP check, and check that the response contains the expected text.
+
+    Reads into ``response`` until it has the expected text or the ``until`` text, the peer closes the connection, or the
+    response is too long.
+    """
     assert check.expect is not None
     if check.send is not None:
         writer.write(check.spoken(check.send))
@@ -213,7 +229,8 @@ async def _talk(check: TcpCheck, reader: asyncio.StreamReader, writer: asyncio.S
 
 
 async def _command(check: CommandCheck, marker: str, reach: Reach) -> CheckResult:
-    marked = {MARKER_VARIABLE: marker} if marker else {}  # so that it ends with the members when nobody else can end it
+    """Run a check's command, which succeeds if it exits with code 0. Cancellation kills its process group."""
+    marked = {MARKER_VARIABLE: marker} if marker else {}  # so that teardown kills it if nothing else can
     with _output_pipe() as (pipe, output):
         try:
             async with reach.way_in() as way:
@@ -241,7 +258,10 @@ async def _command(check: CommandCheck, marker: str, reach: Reach) -> CheckResul
 
 @contextlib.contextmanager
 def _output_pipe() -> Iterator[tuple[int, bytearray]]:
-    """A pipe to write to, and the end of what was written. A pipe of asyncio would also wait for the command's children."""
+    """Yield the write end of a pipe, and a buffer that holds the tail of what was written to the pipe.
+
+    An asyncio pipe would also wait for the command's children.
+    """
     reading, writing = os.pipe()
     os.set_blocking(reading, False)
     loop, output = asyncio.get_running_loop(), bytearray()

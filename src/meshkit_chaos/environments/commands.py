@@ -1,9 +1,10 @@
-"""Run one command that the operator configured: an argument list, a minimal environment, an end in any case.
+"""Run one user-configured command from an argument list, with a minimal environment and a timeout.
 
-It has its own session, so that at its time-out, or when the run is cancelled, its whole process group is killed. With a ledger
-it writes its pid and start time down *before* it becomes the command, so that whoever comes after a killed runner can end it
-before undoing anything. What a command leaves running after its own end (a member that it started) is left alone.
-No space on any disk is needed for a command that undoes something: its words then stay in memory, and it is not written down.
+The command has its own session, so its whole process group is killed on timeout or cancellation. With a ledger, the process
+records its pid and start time *before* it execs the command, so that crash recovery can kill it before reverting anything.
+Processes that a command leaves running after it exits, such as a member that it started, are left alone.
+
+A command that reverts something needs no disk space: on a full disk, its output stays in memory and its pid is not recorded.
 """
 
 from __future__ import annotations
@@ -49,9 +50,10 @@ os.execv(program, sys.argv[5:])
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Ledger:
-    """Where a command is written down while it runs: below an environment's ``folder``.
+    """The place where running commands are recorded for crash recovery, below an environment's ``folder``.
 
-    ``must``: it is not run where it cannot be written down. False for what undoes: better undone than written down.
+    If ``required`` is true, a command is not run unless it can be recorded. It is false for commands that revert something,
+    because reverting matters more than the record.
     """
 
     folder: Path
@@ -60,7 +62,10 @@ class Ledger:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Ended:
-    """How a command ended. ``status`` is negative for a signal; ``first_line`` is of standard output."""
+    """The exit status and output of a finished command.
+
+    ``status`` is negative for a signal. ``first_line`` is the first line of stdout, and ``tail`` describes the last output.
+    """
 
     status: int
     first_line: str
@@ -77,16 +82,16 @@ async def run_command(
     ledger: Ledger | None = None,
     reach: Reach = FROM_HERE,
 ) -> Ended:
-    """Run it to its end. Raises EnvironmentProblem where it cannot be run, or had to be killed.
+    """Run a command to completion. Raises EnvironmentProblem if it cannot be run or had to be killed on timeout.
 
-    A cancellation gets its last words as a note.
+    On cancellation, the command's last output is added to the exception as a note.
 
-    ``what`` names it in messages; ``folder`` is where it runs and what relative paths of programs are relative to; ``reach``:
-    from where.
+    ``what`` names the command in messages. ``folder`` is the working directory and the base of relative program paths.
+    ``reach`` is the network location in which the command runs.
     """
     program = _find(argv[0], what=what, path=env.get("PATH", os.defpath), folder=folder)
     start = (program, *argv[1:]) if ledger is None else _entered(program, argv, ledger, what=what)
-    with _room_for_words() as out, _room_for_words() as errors:  # a pipe could be held open by what it started
+    with _room_for_words() as out, _room_for_words() as errors:  # its children could hold a pipe open
         try:
             async with reach.way_in() as way:
                 process = await asyncio.create_subprocess_exec(
@@ -119,12 +124,16 @@ async def run_command(
 
 
 def find_program(name: str, *, path: str, folder: Path) -> str | None:
-    """A name is looked for on ``path``; one with a slash is relative to ``folder``."""
+    """Return the absolute path of an executable, or None.
+
+    A bare name is searched for on ``path``. A name with a slash is relative to ``folder``.
+    """
     found = shutil.which(str(folder / name) if os.sep in name else name, path=path)
     return str(Path(found).absolute()) if found is not None else None
 
 
 def _find(name: str, *, what: str, path: str, folder: Path) -> str:
+    """Return the absolute path of an executable. Raises EnvironmentProblem if there is none."""
     found = find_program(name, path=path, folder=folder)
     if found is None:
         hint = f"searched in {folder}" if os.sep in name else f"searched on PATH: {path}"
@@ -145,7 +154,7 @@ def _first_line(out: IO[bytes]) -> str:
 
 
 def _words(*files: IO[bytes]) -> str:
-    """The end of what it said, standard error last."""
+    """Describe the end of a command's output files, in the given order, for an error message."""
     parts = []
     for file in files:
         file.seek(max(0, file.seek(0, os.SEEK_END) - _LAST))
@@ -155,7 +164,7 @@ def _words(*files: IO[bytes]) -> str:
 
 
 def _room_for_words() -> IO[bytes]:
-    """A file without a name; memory, where no disk has room for as much as is ever quoted."""
+    """Open an anonymous file for a command's output, in memory if the disk has too little space."""
     try:
         return _file_with_room()
     except OSError:
@@ -163,7 +172,8 @@ def _room_for_words() -> IO[bytes]:
 
 
 def _file_with_room() -> IO[bytes]:
-    file = tempfile.TemporaryFile()  # noqa: SIM115  # whoever gets it closes it
+    """Open an anonymous temporary file. Raises OSError if the disk has too little space for a command's output."""
+    file = tempfile.TemporaryFile()  # noqa: SIM115  # the caller closes it
     try:
         os.posix_fallocate(file.fileno(), 0, _WORDS_BYTES)
         file.truncate(0)
@@ -174,12 +184,15 @@ def _file_with_room() -> IO[bytes]:
 
 
 def _place_in(folder: Path) -> Path:
-    """Where commands of this boot are written down; pids of another boot mean nothing."""
+    """Return the directory in which the commands of this boot are recorded. Pids of other boots are meaningless."""
     return folder / f"commands-{boot_id()}"
 
 
 def _entered(program: str, argv: tuple[str, ...], ledger: Ledger, *, what: str) -> tuple[str, ...]:
-    """The words that write a command down and then become it. Raises EnvironmentProblem where it must be and cannot be."""
+    """Return an argument list that records the process in the ledger and then execs the command.
+
+    Raises EnvironmentProblem if the record is required and its directory cannot be created.
+    """
     place = _place_in(ledger.folder)
     try:
         place.mkdir(parents=True, exist_ok=True, mode=0o700)
@@ -200,7 +213,10 @@ def _forget(folder: Path, pid: int) -> None:
 
 
 async def end_left_commands(folder: Path) -> tuple[str, ...]:
-    """Kill the commands that a dead runner left in flight, with their groups; say what would not end."""
+    """Kill the commands that a dead runner left running, with their process groups.
+
+    Returns a message for each command that could not be stopped.
+    """
     left = []
     place = _place_in(folder)
     for entry in place.iterdir() if place.is_dir() else ():
@@ -215,12 +231,13 @@ async def end_left_commands(folder: Path) -> tuple[str, ...]:
 
 
 async def _ended(pid: int, started: int) -> bool:
+    """Kill the process group of the process with this pid and start time, and return whether it ended in time."""
     waited = 0.0
     while (stat := stat_of(pid)) is not None and stat[1] == started and stat[0] not in "ZXx":
         if waited > _GONE_WITHIN_S:
             return False
         with contextlib.suppress(ProcessLookupError):
-            os.killpg(pid, signal.SIGKILL)  # it leads a session of its own: the group bears its pid for as long as it lives
+            os.killpg(pid, signal.SIGKILL)  # a session leader's pid is also its group id
         await asyncio.sleep(0.01)
         waited += 0.01
     return True

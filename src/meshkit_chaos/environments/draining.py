@@ -1,7 +1,7 @@
-"""Before a member ends in good order it may be asked to drain: to hand on what it holds while it still answers.
+"""Drain a member before a graceful stop, so that it hands over its work while it still responds.
 
-Takes how that is asked and how a member answers checks. Refuses (EnvironmentProblem) a member that does not take the request,
-or is not drained in time: ending it then would show something else than an orderly end.
+Raises EnvironmentProblem if the member rejects the request or is not drained in time, because stopping it then would not test a
+graceful stop.
 """
 
 from __future__ import annotations
@@ -21,9 +21,9 @@ Ask = Callable[[str, Check, Duration], Awaitable[CheckResult]]
 
 
 async def drain(member: str, how: Drain | None, ask: Ask, clock: Clock | None = None) -> None:
-    """Return once the member took the request and, where the document says how to tell, says that it is drained.
+    """Send a member the drain request and, if the settings have an ``until`` check, wait until it passes.
 
-    At once where nothing is to be asked.
+    Returns at once if ``settings`` is None. Raises EnvironmentProblem if the request is rejected or draining times out.
     """
     if how is None:
         return

@@ -1,4 +1,4 @@
-"""Notice when the server through which members are reached is away, so that their silence is not blamed on the mesh."""
+"""Detect outages of the server through which members are reached, so that they are not blamed on the members."""
 
 from __future__ import annotations
 
@@ -15,11 +15,14 @@ from meshkit_chaos.slo import Duration
 
 _PING_EVERY_S: Final = 0.5
 _ANSWER_WITHIN: Final = Duration(2 * 10**9)
-"""Together less than ``NOTED_WITHIN_NS``."""
+"""This timeout plus the ping interval must be less than ``NOTED_WITHIN_NS``."""
 
 
 async def watch_gateway(environment: Environment, note: Callable[[ProblemNoted], object]) -> None:
-    """Until its first outage, which counts for the rest of the run."""
+    """Ping the environment's gateway until its first outage, and pass that outage to ``report``.
+
+    One outage counts for the rest of the run.
+    """
     if not isinstance(environment, BehindGateway):
         return
     while True:

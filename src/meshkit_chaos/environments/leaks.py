@@ -1,7 +1,7 @@
-"""The last line of defence for secrets: events on their way into a journal, and files that a run has written.
+"""The last line of defence for secrets: redact journal events, and scan the files that a run has written.
 
-What passes here was to be hidden at its source already. An event still loses the value here; a file that holds one is told by
-name, so that the run is judged invalid.
+Secrets should already have been redacted at their source. A secret in an event is still redacted here. A file that contains a
+secret is reported by name, which makes the run invalid.
 """
 
 from __future__ import annotations
@@ -24,7 +24,10 @@ _STRUCTURE: Final = frozenset({"kind", "node", "lever", "check"})
 
 
 def hiding(redactor: Redactor) -> Hide:
-    """A journal's ``Hide``. An event that could not be read any more without a value is kept: the scan then tells."""
+    """Return a function that redacts secrets from journal events.
+
+    An event that would be unreadable after redaction is kept unchanged, and the leak scan reports it later.
+    """
 
     def hide(event: ev.AnyEvent) -> ev.AnyEvent:
         if not redactor or not redactor.found_in(encode(event)):
@@ -39,6 +42,7 @@ def hiding(redactor: Redactor) -> Hide:
 
 
 def _without(value: Any, redactor: Redactor) -> Any:
+    """Redact secrets from all strings in nested dicts and lists, except under keys that define an event's structure."""
     match value:
         case str():
             return redactor.text(value)
@@ -53,7 +57,7 @@ def _without(value: Any, redactor: Redactor) -> Any:
 
 
 def find_leaks(folder: Path, redactor: Redactor) -> list[ev.SecretLeaked]:
-    """Every file below a run's folder that holds a secret's value, also compressed as sample blocks are."""
+    """Return an event for each secret found in a file below a run's directory, including compressed sample blocks."""
     if not redactor:
         return []
     return [
@@ -65,6 +69,7 @@ def find_leaks(folder: Path, redactor: Redactor) -> list[ev.SecretLeaked]:
 
 
 def _in_file(path: Path, redactor: Redactor) -> tuple[str, ...]:
+    """Return the names of the secrets whose values occur in a file."""
     found: set[str] = set()
     for piece in _unpacked(path) if path.parent.name == SAMPLES else _pieces(path, redactor.longest):
         found.update(redactor.found_in(piece))
@@ -72,7 +77,7 @@ def _in_file(path: Path, redactor: Redactor) -> tuple[str, ...]:
 
 
 def _pieces(path: Path, overlap: int) -> Iterator[bytes]:
-    """The file in pieces that overlap by the longest secret, so that none is cut."""
+    """Yield a file in chunks that overlap by ``overlap`` bytes, so that no secret is split between two chunks."""
     kept = b""
     with path.open("rb") as file:
         while data := file.read(_PIECE):
@@ -81,6 +86,7 @@ def _pieces(path: Path, overlap: int) -> Iterator[bytes]:
 
 
 def _unpacked(path: Path) -> Iterator[bytes]:
+    """Yield the decompressed content of a file, or its raw content if it is not valid zlib data."""
     try:
         yield zlib.decompressobj().decompress(path.read_bytes(), LARGEST)
     except zlib.error:

@@ -1,4 +1,4 @@
-"""Bring the members' logs into the record: bounded, and never from outside a member's own folder."""
+"""Copy the members' logs into a run's record, with a size limit and only from each member's own directory."""
 
 from __future__ import annotations
 
@@ -10,14 +10,17 @@ from meshkit_chaos.environments.state import EnvironmentState, MemberSpec
 from meshkit_chaos.journal.events import LogCollected, ProblemNoted
 
 LOGS: Final = "logs"
-"""The folder in that of a run."""
+"""The name of the log directory inside a run's directory."""
 _MOST_BYTES: Final = 5 * 1024 * 1024
 
 
 def collect_logs(
     state: EnvironmentState, into: Path, *, redactor: Redactor = HIDES_NOTHING
 ) -> list[LogCollected | ProblemNoted]:
-    """Copy the end of every log to ``into/<member>/``, without secrets; what cannot be copied is said, not raised."""
+    """Copy the end of every member's logs to ``into/<member>/``, with secrets redacted.
+
+    A log that cannot be copied is reported as an event instead of an exception.
+    """
     facts: list[LogCollected | ProblemNoted] = []
     for spec in state.members:
         log = Path(spec.log)
@@ -32,6 +35,7 @@ def collect_logs(
 
 
 def _collect(spec: MemberSpec, folder: Path, relative: str, into: Path, redactor: Redactor) -> LogCollected | ProblemNoted:
+    """Copy the redacted end of one log file, unless its path leads outside ``folder``."""
     source = folder / relative
     if not source.resolve(strict=True).is_relative_to(folder.resolve()) or not source.is_file():
         return ProblemNoted(
@@ -45,6 +49,6 @@ def _collect(spec: MemberSpec, folder: Path, relative: str, into: Path, redactor
         reading.seek(max(0, size - _MOST_BYTES))
         data = redactor.data(reading.read(_MOST_BYTES))
         if size > _MOST_BYTES:
-            data = data[redactor.longest :]  # of a secret that lies across the cut, the rest was not recognised
+            data = data[redactor.longest :]  # a secret split by the cut was not redacted
     target.write_bytes(data)
     return LogCollected(member=spec.name, path=f"{LOGS}/{spec.name}/{relative}", bytes=len(data), truncated=size > _MOST_BYTES)

@@ -1,8 +1,7 @@
-"""The list that a mesh keeps of its own members: read, and changed, by asking any of them that is up.
+"""Read and change the member list that the system under test keeps, through any member that is up.
 
-Takes how to ask, the values of every member, and who is up; gives who is listed. A change that is refused is asked for again
-until the mesh agrees or its time is over: then EnvironmentProblem. Nothing is remembered: what a member is named by is read
-from the list each time, so another process can go on where one died.
+A rejected change is retried until it is accepted, and raises EnvironmentProblem on timeout. No state is kept: member ids are
+read from the list each time, so another process can continue after a crash.
 """
 
 from __future__ import annotations
@@ -27,15 +26,18 @@ _CHANGE_S: Final = 3.0
 _AGAIN_S: Final = 0.1
 _QUOTED: Final = 200
 Listed = Mapping[str, str]
-"""By member: what the mesh names it by."""
+"""The id by which the system under test knows each member, by member name."""
 
 
 class _Refused(Exception):
-    """Why this member gave no answer that counts."""
+    """A member gave no usable response to a membership request."""
 
 
 class Roster:
-    """``up``: the members that can be asked now, the likeliest first."""
+    """An HTTP client that lists, adds and removes members in the cluster's own member list.
+
+    ``up`` returns the members that can be queried now, with the one most likely to respond first.
+    """
 
     def __init__(
         self,
@@ -62,7 +64,10 @@ class Roster:
         secrets: Secrets,
         client: httpx2.AsyncClient,
     ) -> Roster:
-        """Raises EnvironmentProblem where the document does not say how. Clients and dependencies are nobody here."""
+        """Create a client for an environment's members, excluding its clients and dependencies.
+
+        Raises EnvironmentProblem if the environment file has no ``membership`` section.
+        """
         if environment.membership is None:
             raise EnvironmentProblem(
                 f"environment {environment.name} does not define how members join and leave",
@@ -76,12 +81,12 @@ class Roster:
         return cls(environment.membership, values=values, up=asked, secrets=secrets, client=client)
 
     async def membership(self) -> dict[str, Membership]:
-        """Of every member, as the mesh has it."""
+        """Return for each member whether it is in the cluster's member list, out of it, or unknown."""
         listed = await self.listed()
         return {member: "unknown" if listed is None else "in" if member in listed else "out" for member in self._values}
 
     async def listed(self) -> Listed | None:
-        """Who is in the list, by the first who answers; None where nobody who is up does."""
+        """Query all running members for the member list and return the first response, or None if none responds."""
         asking = [asyncio.ensure_future(self._list(member)) for member in self._up()]
         try:
             for answer in asyncio.as_completed(asking):
@@ -96,7 +101,10 @@ class Roster:
             await asyncio.gather(*asking, return_exceptions=True)
 
     async def has(self, member: str) -> bool:
-        """Raises EnvironmentProblem where nobody says so in time."""
+        """Return whether a member is in the cluster's member list.
+
+        Raises EnvironmentProblem if no member responds in time.
+        """
         try:
             async with asyncio.timeout(self._how.within.seconds):
                 while True:
@@ -109,13 +117,19 @@ class Roster:
             raise EnvironmentProblem(said) from None
 
     async def add(self, member: str) -> None:
+        """Add a member to the cluster's member list, retrying until it is listed."""
         await self._change(member, self._how.add, wanted=True)
 
     async def remove(self, member: str) -> None:
+        """Remove a member from the cluster's member list, retrying until it is no longer listed."""
         await self._change(member, self._how.remove, wanted=False)
 
     async def _change(self, member: str, call: MembershipCall, *, wanted: bool) -> None:
-        """Look, ask, look again: what was asked for by whoever died before us may be done meanwhile."""
+        """Repeat a join or leave request until the member's presence in the list equals ``present``.
+
+        The list is read before each request, because a request from a process that has died may have completed meanwhile.
+        Raises EnvironmentProblem on timeout.
+        """
         last = "no running member returned the member list"
         try:
             async with asyncio.timeout(self._how.within.seconds):
@@ -134,7 +148,10 @@ class Roster:
             ) from None
 
     async def _ask(self, member: str, call: MembershipCall, known_by: str) -> str:
-        """Ask one after another until one agrees. Why the last one did not; empty where one did."""
+        """Send a membership change to each running member in turn until one accepts it.
+
+        Returns the last error, or an empty string on success.
+        """
         last = "no member is up"
         for asked in self._up():
             try:
@@ -146,6 +163,7 @@ class Roster:
         return last
 
     async def _list(self, asked: str) -> Listed:
+        """Query one member for the member list. Raises _RequestFailed."""
         how = self._how.list
         answer = await self._send(how.call, asked, self._values[asked], within=_LOOK_S)
         entries = value_at(answer, how.entries)
@@ -156,7 +174,7 @@ class Roster:
         return {member: found[text] for member, text in whose.items() if text in found}
 
     async def _send(self, call: MembershipCall, asked: str, about: Mapping[str, str], *, within: float) -> Any:
-        """The answer as JSON. Raises _Refused."""
+        """Send a membership request to ``peer`` and return the parsed JSON response. Raises _RequestFailed."""
         url = self._secrets.reveal(render(call.url, self._values[asked]))
         body = self._secrets.reveal(render(call.body, about))
         try:

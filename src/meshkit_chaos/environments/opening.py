@@ -1,4 +1,4 @@
-"""Open the environment whose state lies in a folder, of whatever kind it is: for runs on it, the watchdog and ``recover``."""
+"""Open an environment of any kind from its state directory, for runs, the watchdog and ``recover``."""
 
 from __future__ import annotations
 
@@ -9,6 +9,9 @@ from meshkit_chaos.environments.state import owned_state
 
 
 def open_environment(folder: Path) -> StandingEnvironment | None:
-    """None if none was ever deployed or attached there. Raises EnvironmentProblem for what is not ours or not whole."""
+    """Open the environment whose state is in ``folder``, or return None if none was deployed or attached there.
+
+    Raises EnvironmentProblem if the state belongs to another user or is damaged.
+    """
     state = owned_state(folder)
     return None if state is None else driver_of(state.description).open(state, folder)

@@ -1,4 +1,4 @@
-"""Quote the end of a program's output in an error message. Pure."""
+"""Quote the end of a program's output in an error message."""
 
 from __future__ import annotations
 

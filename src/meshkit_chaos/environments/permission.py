@@ -1,8 +1,8 @@
-"""Which commands documents hold, and whether the operator allowed them.
+"""List the commands in environment and scenario files, and reject them unless the user allowed them.
 
-Members of a ``process`` environment are its own work: naming its document is the permission to start them. Every other command
-(levers, observations, roles, readiness, probes, prerequisites) runs only where it was allowed, and what is allowed is exactly
-the argument lists of the documents that were there when it was asked for.
+Naming the file of a ``process`` environment is permission to start its members. Every other command (levers, observations,
+roles, readiness, probes, prerequisites) runs only if it was allowed. The allowlist holds exactly the argument lists that the
+files contained when permission was given.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ _PULL: Final = {fault.kind for fault in NAMED_FAULTS}
 
 @dataclass(frozen=True, slots=True)
 class CommandUse:
-    """A command as the document has it, templates unfilled, and where it stands."""
+    """A command from a YAML file, with its templates unfilled, and a description of where it appears."""
 
     where: str
     argv: tuple[str, ...]
@@ -43,7 +43,10 @@ def allowed(uses: Iterable[CommandUse]) -> Allowed:
 
 
 def commands_of(description: EnvironmentDescription, *, pulled_by: Iterable[Scenario] | None = None) -> tuple[CommandUse, ...]:
-    """What an environment would run besides its members. ``pulled_by``: of its named levers, only those that these pull."""
+    """Return the commands that an environment would run, apart from its members.
+
+    If ``used_by`` is given, named levers are included only if one of these scenarios uses them.
+    """
     if pulled_by is not None:
         steps = [step for scenario in pulled_by for step in fault_steps(scenario.steps)]
         pulled = {step.parameters.get("name") for step in steps if step.fault in _PULL}
@@ -82,6 +85,7 @@ def _of_environment(description: EnvironmentDescription) -> Iterator[CommandUse]
 
 
 def _of_named_levers(description: EnvironmentDescription, about: str) -> Iterator[CommandUse]:
+    """Yield the do, undo and check commands of the named levers. ``prefix`` starts each location."""
     for name, named in description.named_levers.items():
         yield CommandUse(f"{about}, action {name}, do", named.do)
         if named.undo:
@@ -90,13 +94,14 @@ def _of_named_levers(description: EnvironmentDescription, about: str) -> Iterato
 
 
 def _of_drain(about: str, drain: Drain | None) -> Iterator[CommandUse]:
+    """Yield the commands of the drain checks. ``prefix`` starts each location."""
     for check in (drain.check, drain.until) if drain is not None else ():
         if check is not None:
             yield from _of_check(f"{about}, drain", check)
 
 
 def commands_in(scenarios: Iterable[Scenario]) -> tuple[CommandUse, ...]:
-    """What scenarios would run, each command once."""
+    """Return the commands that scenarios would run, without duplicates."""
     return tuple(dict.fromkeys(use for scenario in scenarios for use in _of_scenario(scenario)))
 
 
@@ -110,12 +115,13 @@ def _of_scenario(scenario: Scenario) -> Iterator[CommandUse]:
 
 
 def _of_check(where: str, check: Check) -> Iterator[CommandUse]:
+    """Yield the command of a command check, and nothing for other checks."""
     if isinstance(check, CommandCheck):
         yield CommandUse(where, check.argv)
 
 
 def refuse(uses: Iterable[CommandUse]) -> None:
-    """Raises CannotRun that shows every command that would have been run, if there is one."""
+    """Raise CannotRun with a list of the given commands, which were not allowed. Do nothing if there are none."""
     listed = [str(use) for use in uses]
     if not listed:
         return

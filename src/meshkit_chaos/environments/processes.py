@@ -1,9 +1,9 @@
-"""Processes that bear a marker: found in ``/proc``, signalled through a pidfd after their start time was compared.
+"""Find an environment's processes in ``/proc`` by their marker, and signal them safely through a pidfd.
 
-The marker is an environment variable that is there from the first instruction of a member, and that its children inherit. So a
-member is found by whoever comes later, without any record of its pid. Programs that write their own title (Redis, PostgreSQL,
-nginx) overwrite their environment; such a one is known by its standard output or error, the member's log, whose path bears the
-marker too.
+The marker is an environment variable that a member has from its first instruction, and that its children inherit. Any later
+process can therefore find a member without a record of its pid. Programs that set their own process title (Redis, PostgreSQL,
+nginx) overwrite their environment. They are identified by their stdout or stderr, which is the member's log, whose path also
+contains the marker.
 """
 
 from __future__ import annotations
@@ -25,10 +25,10 @@ from meshkit_chaos.environments.syscalls import pidfd_open, pidfd_send_signal
 MARKER_VARIABLE: Final = "MESHKIT_CHAOS_MARKER"
 MEMBER_VARIABLE: Final = "MESHKIT_CHAOS_MEMBER"
 DATA_PREFIX: Final = "meshkit-chaos-"
-"""What the name of an environment's data folder begins with; its marker follows."""
+"""The prefix of the name of an environment's data directory. The marker follows it."""
 _PROC: Final = Path("/proc")
 _DIGESTS: Final[dict[tuple[int, ...], str]] = {}
-"""By device, inode, times and size of a file: what was read once. As many as there are binaries under test."""
+"""Cached file digests by device, inode, times and size. There is one entry per binary under test."""
 _SURELY_UNMARKED_NS: Final = 5 * 10**9
 """A new process lacks its marker only between fork and exec."""
 _POLL_S: Final = 0.005
@@ -36,9 +36,10 @@ _POLL_S: Final = 0.005
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MarkedProcess:
-    """``started`` is in clock ticks since boot; with the pid it names one process for ever.
+    """A snapshot of a process that belongs to a member of an environment.
 
-    ``state`` is the letter of proc(5).
+    ``started`` is in clock ticks since boot, and together with the pid identifies the process uniquely. ``state`` is the state
+    letter of proc(5).
     """
 
     pid: int
@@ -56,11 +57,15 @@ class MarkedProcess:
 
     @property
     def identity(self) -> str:
+        """The pid and start time as one string, which is unique even if the pid is reused."""
         return f"{self.pid}@{self.started}"
 
 
 def _read(pid: int | str, name: str) -> bytes:
-    """A file about a process. This is asked of all processes several times a second; a file object would double the cost."""
+    """Read ``/proc/<pid>/<name>``.
+
+    This runs for every process several times a second, and a file object would double the cost.
+    """
     descriptor = os.open(f"/proc/{pid}/{name}", os.O_RDONLY)
     try:
         data = b""
@@ -72,7 +77,7 @@ def _read(pid: int | str, name: str) -> bytes:
 
 
 def stat_of(pid: int) -> tuple[str, int] | None:
-    """State letter and start time of a process; None if there is none."""
+    """Return the state letter and start time of a process, or None if it does not exist."""
     try:
         text = _read(pid, "stat").decode(errors="replace")
     except OSError:
@@ -82,7 +87,7 @@ def stat_of(pid: int) -> tuple[str, int] | None:
 
 
 def parent_of(pid: int) -> int:
-    """Who started a process, or has taken it over; 0 if there is none."""
+    """Return the pid of a process's current parent, or 0 if the process does not exist."""
     try:
         text = (_PROC / str(pid) / "stat").read_text(encoding="utf-8", errors="replace")
     except OSError:
@@ -91,7 +96,7 @@ def parent_of(pid: int) -> int:
 
 
 def find_marked(marker: str) -> tuple[MarkedProcess, ...]:
-    """Every process that bears the marker and that this user may look at, oldest first.
+    """Return every live process that has the environment's marker and that this user may inspect, oldest first.
 
     A run calls this several times a second, so processes that have long been seen without the marker are not read again.
     """
@@ -128,16 +133,19 @@ def find_marked(marker: str) -> tuple[MarkedProcess, ...]:
 
 @lru_cache(maxsize=16)
 def _seen_unmarked(marker: str) -> dict[tuple[str, int], tuple[int, int]]:
-    """By pid and inode: when a process was first and last read without this marker. The caller keeps it up to date."""
+    """Return the cache of when each process was first and last seen without this marker, by pid and inode.
+
+    The caller keeps the cache up to date.
+    """
     del marker
     return {}
 
 
 def _by_its_log(pid: str, folder: str) -> str | None:
-    """The member whose log in this data folder is the process's standard output or error; None if it is none's."""
+    """Return the member whose log in the data directory ``folder`` is the process's stdout or stderr, or None."""
     for descriptor in ("1", "2"):
         try:
-            path = os.readlink(f"/proc/{pid}/fd/{descriptor}")  # noqa: PTH115  # asked of every process there is
+            path = os.readlink(f"/proc/{pid}/fd/{descriptor}")  # noqa: PTH115  # runs for every process
         except OSError:
             continue
         parts = path.removesuffix(" (deleted)").rsplit("/", 3)
@@ -147,22 +155,26 @@ def _by_its_log(pid: str, folder: str) -> str | None:
 
 
 def log_name(member: str) -> str:
-    """The file in a member's folder that takes its standard output and error."""
+    """Return the name of the file in a member's directory that receives its stdout and stderr."""
     return f"{member}.log"
 
 
 def find_hidden(members: Mapping[str, tuple[str, ...]], *, data: str, children: Mapping[int, str]) -> tuple[MarkedProcess, ...]:
-    """Members' processes that run and whose marker cannot be read: setuid, not dumpable; or a child of ours that hides it.
+    """Return the members' running processes whose marker cannot be read.
 
-    ``members``: by name, the arguments they were started with; ``data``: a folder of this environment alone; ``children``: our
-    own, by pid. One that is no child is known by its arguments, which everybody may read, and by whom it works for or on what.
+    These are setuid or non-dumpable processes, and children of this process that overwrite their environment. ``members`` maps
+    each name to its start arguments, ``data`` is the environment's own data directory, and ``children`` maps the pids of our
+    children to member names.
+
+    A process that is not our child is identified by its arguments, which every user may read, together with its real user or a
+    reference to ``data``.
     """
     found = []
     for name in os.listdir(_PROC):  # noqa: PTH208  # as above
         pid = int(name) if name.isdecimal() else 0
         if not pid or not (_hides_its_marker(pid, data) if pid in children else _is_forbidden(pid)):
             continue
-        words = words_of(pid)  # none at all: it is just ending, which looks as forbidden as this
+        words = words_of(pid)  # empty for an exiting process, which also denies access
         member = words and (children.get(pid) or _member_by_words(pid, words, members, data))
         stat = stat_of(pid)
         if member and stat is not None:
@@ -171,7 +183,7 @@ def find_hidden(members: Mapping[str, tuple[str, ...]], *, data: str, children: 
 
 
 def _is_forbidden(pid: int) -> bool:
-    """Whether it may not be looked into; that it is gone is something else."""
+    """Return whether permission to read a process's environment is denied. False if the process is gone."""
     try:
         os.close(os.open(f"/proc/{pid}/environ", os.O_RDONLY))
     except OSError as error:
@@ -180,7 +192,7 @@ def _is_forbidden(pid: int) -> bool:
 
 
 def _hides_its_marker(pid: int, data: str) -> bool:
-    """Whether a child's environment cannot be read, or is no longer what it was given, and its log tells it as little."""
+    """Return whether a child's environment is unreadable, or has lost the marker and its log does not identify it."""
     try:
         variables = (_PROC / str(pid) / "environ").read_bytes()  # empty just after exec: then nothing is hidden yet
     except PermissionError:
@@ -193,7 +205,7 @@ def _hides_its_marker(pid: int, data: str) -> bool:
 
 
 def words_of(pid: int) -> tuple[str, ...]:
-    """The arguments of a process, which everybody may read."""
+    """Return the arguments of a process, which every user may read, or an empty tuple if it is gone."""
     try:
         return tuple((_PROC / str(pid) / "cmdline").read_bytes().decode(errors="replace").split("\0")[:-1])
     except OSError:
@@ -201,15 +213,19 @@ def words_of(pid: int) -> tuple[str, ...]:
 
 
 def _member_by_words(pid: int, words: tuple[str, ...], members: Mapping[str, tuple[str, ...]], data: str) -> str:
+    """Return the member whose start arguments match a process's ``args``, or an empty string.
+
+    The process must also refer to the data directory ``data``, or have been started by this user.
+    """
     for member, argv in members.items():
-        # a script's interpreter stands before its own words
+        # a script's interpreter precedes its own arguments
         if argv and words[-len(argv) :] == argv and (any(data in word for word in words) or _works_for_us(pid)):
             return member
     return ""
 
 
 def _works_for_us(pid: int) -> bool:
-    """Whether this user started it, whoever's rights it has now."""
+    """Return whether the real user of a process is this user, whatever its effective user is."""
     try:
         lines = (_PROC / str(pid) / "status").read_text(encoding="utf-8", errors="replace").splitlines()
     except OSError:
@@ -218,18 +234,19 @@ def _works_for_us(pid: int) -> bool:
 
 
 def _value(variables: list[bytes], name: str) -> str:
+    """Return the value of a variable in a list of ``NAME=value`` entries, or an empty string."""
     start = f"{name}=".encode()
     return next((item[len(start) :].decode(errors="replace") for item in variables if item.startswith(start)), "")
 
 
 def send(process: MarkedProcess, number: signal.Signals) -> bool:
-    """Signal exactly this process; False if it is gone. A pid that was reused is never hit."""
+    """Send a signal to exactly this process, and return False if it is gone. A reused pid is never signalled."""
     try:
         descriptor = pidfd_open(process.pid)
     except ProcessLookupError:
         return False
     try:
-        stat = stat_of(process.pid)  # read after the pidfd was opened: it now names the same process as the pidfd
+        stat = stat_of(process.pid)  # read after pidfd_open, so both refer to the same process
         if stat is None or stat[1] != process.started:
             return False
         pidfd_send_signal(descriptor, number)
@@ -241,9 +258,9 @@ def send(process: MarkedProcess, number: signal.Signals) -> bool:
 
 
 def kill_all(marker: str, *, within_s: float) -> tuple[MarkedProcess, ...]:
-    """SIGKILL whatever bears the marker until two looks in a row find nothing; give what is left.
+    """SIGKILL every process with the marker until two scans in a row find none, and return the survivors.
 
-    Two looks, because a process that was between fork and exec at the first one does not bear the marker yet.
+    Two scans are needed because a process that is between fork and exec during the first does not have the marker yet.
     """
     clean_looks = 0
     left: tuple[MarkedProcess, ...] = ()
@@ -260,7 +277,7 @@ def kill_all(marker: str, *, within_s: float) -> tuple[MarkedProcess, ...]:
 
 
 def kill_these(found: Iterable[MarkedProcess], *, within_s: float) -> tuple[MarkedProcess, ...]:
-    """SIGKILL exactly these; give those that are still there after a while, or that this user may not signal."""
+    """SIGKILL the given processes, and return the ones that survive ``within_s`` or that this user may not signal."""
     left = tuple(found)
     for _ in range(max(1, int(within_s / _POLL_S))):
         for process in left:
@@ -279,9 +296,9 @@ def _is_there(process: MarkedProcess) -> bool:
 
 
 def binary_digest(pid: int) -> str:
-    """SHA-256 of the file that the process really executes, replaced on disk or not; empty if it cannot be read.
+    """Return the SHA-256 of the file that a process executes, even if it was replaced on disk; empty if unreadable.
 
-    A file is read once, however many processes execute it: a large one takes long enough to hold up what is due meanwhile.
+    Each file is read once, however many processes execute it, because hashing a large file delays other scheduled work.
     """
     path = Path(f"/proc/{pid}/exe")
     try:
@@ -296,7 +313,7 @@ def binary_digest(pid: int) -> str:
 
 
 def configuration_digest(pid: int) -> str:
-    """SHA-256 of the argument list the process was started with; empty if it cannot be read."""
+    """Return the SHA-256 of a process's argument list, or an empty string if it cannot be read."""
     try:
         return hashlib.sha256((_PROC / str(pid) / "cmdline").read_bytes()).hexdigest()
     except OSError:
@@ -304,6 +321,7 @@ def configuration_digest(pid: int) -> str:
 
 
 def obeyed(process: MarkedProcess, number: signal.Signals) -> bool:
+    """Return whether a process is in the state that the signal should cause: stopped, continued or dead."""
     match number:
         case signal.SIGSTOP:
             return process.stopped

@@ -1,4 +1,7 @@
-"""What an environment must be able to do. Everything is asynchronous and bounded in time; every lever call is idempotent."""
+"""The interface that every environment implements, and its optional extensions.
+
+All operations are asynchronous and bounded in time, and every lever call is idempotent.
+"""
 
 from __future__ import annotations
 
@@ -17,20 +20,20 @@ if TYPE_CHECKING:  # every run waits for its watchdog, which imports this
 
 
 class Environment(Protocol):
-    """A mesh that faults can be injected into."""
+    """A system under test that faults can be injected into."""
 
     @property
     def marker(self) -> str:
-        """What everything that belongs to it bears."""
+        """The unique id that tags every process and resource of this environment."""
         ...
 
     @property
     def data_folder(self) -> str:
-        """Where its members keep their data; empty where nothing is kept."""
+        """The directory in which members keep their data, or an empty string if there is none."""
         ...
 
     def capabilities(self) -> Capabilities:
-        """Said before planning; asks nothing of the mesh."""
+        """Return what this environment supports. This is called before planning, and contacts no member."""
         ...
 
     async def deploy(self) -> tuple[MemberUp, ...]:
@@ -38,19 +41,19 @@ class Environment(Protocol):
         ...
 
     async def members(self) -> tuple[MemberUp, ...]:
-        """The members of a mesh that is already up."""
+        """Return the members of an environment that is already up."""
         ...
 
     async def pull(self, call: LeverCall) -> None:
-        """Do it, and return once it is done. Raises EnvironmentProblem."""
+        """Run one lever action on a member and return once it is complete. Raises EnvironmentProblem."""
         ...
 
     async def observe(self) -> dict[str, MemberState]:
-        """Look at every member, not through what was asked of it but at what is there."""
+        """Return the actual state of every member, by inspecting it instead of relying on earlier lever calls."""
         ...
 
     async def holders(self, role: str) -> frozenset[str]:
-        """The members that have a role now. A member that does not answer has none."""
+        """Return the members that currently have a role. A member that does not respond has no role."""
         ...
 
     async def check(self, member: str, check: Check, timeout: Duration) -> CheckResult:  # noqa: ASYNC109  # part of the check
@@ -58,25 +61,25 @@ class Environment(Protocol):
         ...
 
     def scrape_targets(self) -> dict[str, str]:
-        """Member → the address of its metrics."""
+        """Return the address of each member's metrics, by member name."""
         ...
 
     def client(self) -> httpx2.AsyncClient:
-        """How this environment's members are spoken to over HTTP."""
+        """Return the HTTP client through which this environment's members are reached."""
         ...
 
     async def teardown(self) -> tuple[str, ...]:
-        """End everything that bears the marker. Gives what is left in plain words: nothing, if it went well."""
+        """Stop and remove everything that has the marker, and return a description of each leftover."""
         ...
 
     async def close(self) -> None:
-        """Let go of connections; touches no member."""
+        """Close connections, without affecting any member."""
         ...
 
 
 @runtime_checkable
 class AsksAsClient(Protocol):
-    """An environment that can ask a member from where one of its clients is, by way of the links between them."""
+    """An environment that can check a member from the network location of a client, over the links between them."""
 
     async def check_as(
         self,
@@ -85,12 +88,15 @@ class AsksAsClient(Protocol):
         check: Check,
         timeout: Duration,  # noqa: ASYNC109  # part of the check
     ) -> CheckResult:
-        """As ``check``, but from the client's place."""
+        """Run a check against a member from the network location of ``client``."""
         ...
 
 
 def asked_from(environment: Environment, client: str) -> Callable[[str, Check, Duration], Awaitable[CheckResult]]:
-    """What checks a member from the place of a client. Raises EnvironmentProblem where the environment cannot."""
+    """Return a function that checks a member from the network location of ``client``.
+
+    Raises EnvironmentProblem if the environment does not support that.
+    """
     if not isinstance(environment, AsksAsClient):
         raise EnvironmentProblem(f"this environment cannot send requests from the network location of {client}")
     return partial(environment.check_as, client)
@@ -98,19 +104,19 @@ def asked_from(environment: Environment, client: str) -> Callable[[str, Check, D
 
 @runtime_checkable
 class RemembersDoubt(Protocol):
-    """An environment whose levers may act after they were given up, as commands to a daemon do."""
+    """An environment whose lever calls may still take effect after they were abandoned, like commands to a daemon."""
 
     def doubt(self, members: Collection[str]) -> None:
-        """What was done to these was never seen to work: the next undo is pulled however they look."""
+        """Mark the last action on these members as unconfirmed, so that the next undo runs whatever state they are in."""
         ...
 
 
 @runtime_checkable
 class SeesStarts(Protocol):
-    """An environment that looks whether members run while it starts them, so that nobody need look beside it."""
+    """An environment that observes when members begin to run as it starts them, so that callers need not poll."""
 
     def running_since(self, member: str) -> int | None:
-        """When a member that a lever started was first seen to run, ready or not, in monotonic ns; None where nobody saw it."""
+        """Return when a member started by a lever was first seen running, ready or not, in monotonic ns, or None."""
         ...
 
 
@@ -119,34 +125,43 @@ class BoundsStarts(Protocol):
     """A ``SeesStarts`` that also knows the earliest time at which a member can have started."""
 
     def started_after(self, member: str) -> int | None:
-        """In monotonic ns, or None where it is not known."""
+        """Return the earliest time at which a member can have started, in monotonic ns, or None if unknown."""
         ...
 
 
 @runtime_checkable
 class PullsTogether(Protocol):
-    """An environment that takes all calls of an injection at once, because each is slow, or must be told when to end."""
+    """An environment that takes all lever calls of an injection at once, because each is slow or needs a duration."""
 
     async def pull_together(self, calls: tuple[LeverCall, ...], *, lasting: Duration) -> None:
-        """Those on one member in their order. ``lasting``: how long the fault is wanted at most, once it is in force."""
+        """Run lever calls as one batch, keeping the order of the calls on each member.
+
+        ``lasting`` is the longest time for which the fault is needed once it is active.
+        """
         ...
 
 
 @runtime_checkable
 class MustBeClaimed(Protocol):
-    """A standing environment that runs on other machines may want too, and that can keep them apart by itself."""
+    """A persistent environment that runs on other machines may also use, and that provides its own lock."""
 
     async def claim(self, plan: Plan) -> None:
-        """Hold it until ``close``. Raises EnvironmentBusy, and CannotRun with all that it lacks for the plan."""
+        """Lock the environment until ``close`` is called.
+
+        Raises EnvironmentBusy if another run holds it, and CannotRun with everything that it lacks for the plan.
+        """
         ...
 
 
 @runtime_checkable
 class BehindGateway(Protocol):
-    """An environment whose members are reached through a server, called ``gateway``: while that is away, they only seem so."""
+    """An environment whose members are reached through a server named ``gateway``.
+
+    While the gateway is down, the members appear to be down too.
+    """
 
     gateway: str
 
     async def ping_gateway(self) -> None:
-        """Raises EnvironmentProblem where it does not serve."""
+        """Check that the gateway responds. Raises EnvironmentProblem if it does not."""
         ...

@@ -1,7 +1,7 @@
-"""From where a member is spoken to, and a command about it is run: from this machine, or from inside the member's own network.
+"""The network location from which members are contacted and commands are run.
 
-Takes a host and a port, or a command that is to be started; gives connections, and the way in. The member's network is entered
-behind all its links, so no policy on them touches what is observed.
+That is this machine, a member's own network namespace, or a client's. A member's namespace is entered behind all its links, so
+network faults on the links do not affect observations.
 """
 
 from __future__ import annotations
@@ -15,17 +15,23 @@ from meshkit_chaos.network.lab import Lab, Streams, Way
 
 
 class Reach(Protocol):
+    """A place in the network from which connections are opened and programs are started."""
+
     async def connect(self, host: str, port: int) -> Streams:
-        """Raises OSError."""
+        """Open a TCP connection from this location. Raises OSError."""
         ...
 
     def way_in(self) -> AbstractAsyncContextManager[Way]:
-        """For one program to be started: it has begun when this is left. Raises EnvironmentProblem where it cannot."""
+        """Return a context that provides the command prefix and descriptors to start one program in this location.
+
+        The program must have been started before the context exits. Raises EnvironmentProblem if the location cannot be
+        entered.
+        """
         ...
 
 
 class FromHere:
-    """As any program of this machine."""
+    """The host's own network, as any program on this machine sees it."""
 
     async def connect(self, host: str, port: int) -> Streams:
         return await connect(host, port)
@@ -36,7 +42,7 @@ class FromHere:
 
 
 class FromInside:
-    """From a member's own network."""
+    """The inside of a member's network namespace, where faults on its links have no effect."""
 
     def __init__(self, lab: Lab, member: str) -> None:
         self._lab = lab
@@ -50,7 +56,7 @@ class FromInside:
 
 
 class FromClient:
-    """From where a client of the mesh is, by way of its links."""
+    """The network namespace of a client, from which traffic passes through the client's links."""
 
     def __init__(self, lab: Lab, client: str) -> None:
         self._lab = lab

@@ -1,4 +1,4 @@
-"""What a run in an environment refuses before it begins, because of the documents alone: asks no machine, starts nothing."""
+"""Find the reasons to reject a scenario in an environment from the YAML files alone, without starting anything."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from meshkit_chaos.scenario.refusal import PlanRefusal
 
 
 def refusals_there(scenario: Scenario, environment: EnvironmentDescription) -> Iterator[PlanRefusal]:
-    """Every reason that ``plan`` and ``run`` would give."""
+    """Yield every reason for which ``plan`` and ``run`` would reject a scenario, based on the YAML files alone."""
     yield from refusals(scenario, environment, capabilities_of(environment))
     if is_virtual(environment) and (uses := commands_in([scenario])):
         yield PlanRefusal(

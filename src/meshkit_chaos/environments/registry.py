@@ -1,4 +1,4 @@
-"""Where environments that outlive a run are kept: one folder each below the user's state folder."""
+"""The registry of persistent environments: one directory each, below the user's state directory."""
 
 from __future__ import annotations
 
@@ -14,17 +14,20 @@ _ID: Final = re.compile(r"[a-z0-9][a-z0-9-]{0,63}")
 
 
 def state_root() -> Path:
-    """``$XDG_STATE_HOME/meshkit-chaos/environments`` (``MESHKIT_CHAOS_STATE`` overrides the part before ``environments``)."""
+    """Return the directory that holds all persistent environments.
+
+    This is ``$XDG_STATE_HOME/meshkit-chaos/environments``. ``MESHKIT_CHAOS_STATE`` overrides the part before ``environments``.
+    """
     override = os.environ.get("MESHKIT_CHAOS_STATE")
     if override:
         return Path(override) / "environments"
-    import platformdirs  # noqa: PLC0415  # most commands never ask
+    import platformdirs  # noqa: PLC0415  # most commands do not need it
 
     return Path(platformdirs.user_state_dir("meshkit-chaos")) / "environments"
 
 
 def environment_folder(environment_id: str) -> Path:
-    """Raises UsageError for an id that could not be one."""
+    """Return the state directory of a persistent environment. Raises UsageError if the id is malformed."""
     if not _ID.fullmatch(environment_id):
         raise UsageError(
             f"{environment_id!r} is not a valid environment id",
@@ -34,7 +37,7 @@ def environment_folder(environment_id: str) -> Path:
 
 
 def registered() -> tuple[str, ...]:
-    """The ids of all environments of which something is known here. A folder that was only locked is none."""
+    """Return the ids of all environments with saved state. A directory that has only a lock file is skipped."""
     root = state_root()
     if not root.is_dir():
         return ()

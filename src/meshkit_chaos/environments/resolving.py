@@ -1,4 +1,4 @@
-"""The values that every kind fills templates with: variables, references to secrets, and texts about all members."""
+"""Template values that all environment kinds share: variables, secret references and joined member lists."""
 
 from __future__ import annotations
 
@@ -21,7 +21,10 @@ PASSED_ON: Final = ("PATH", "HOME", "LANG", "LC_ALL", "TZ", "TMPDIR")
 
 
 def merged_vars(description: EnvironmentDescription, given: Mapping[str, str]) -> dict[str, str]:
-    """Defaults of the description, overridden by the command line. Raises UsageError for a name it does not know."""
+    """Return the environment's variables with the ``--var`` overrides applied.
+
+    Raises UsageError for a variable that the environment does not define.
+    """
     for name in given:
         if name not in description.vars:
             known = ", ".join(sorted(description.vars)) or "none"
@@ -30,19 +33,26 @@ def merged_vars(description: EnvironmentDescription, given: Mapping[str, str]) -
 
 
 def with_variables(description: EnvironmentDescription, given: Mapping[str, str]) -> EnvironmentDescription:
-    """The description with the variables that are in force, as records and state files keep it. Raises as ``merged_vars``."""
+    """Return the description with the ``--var`` overrides applied, as it is stored in records and state files.
+
+    Raises UsageError for a variable that the environment does not define.
+    """
     names = tuple(dict.fromkeys((*description.given, *given)))
     return structs.replace(description, vars=merged_vars(description, given), given=names)
 
 
 def document_values(description: EnvironmentDescription, given: Mapping[str, str]) -> dict[str, str]:
-    """Variables as they are; a secret stands for itself, so that its value gets into no state file."""
+    """Return the template values ``var.*``, ``secret.*`` and ``environment.dir``.
+
+    A secret maps to its own reference, so that its value never reaches a state file.
+    """
     variables = {f"var.{name}": text for name, text in merged_vars(description, given).items()}
     variables["environment.dir"] = str(Path(description.path).parent.absolute())
     return {**variables, **{f"secret.{name}": reference(name) for name in description.secrets}}
 
 
 def joined_values(description: EnvironmentDescription, values: Mapping[str, Mapping[str, str]]) -> dict[str, str]:
+    """Return the ``joined.*`` template values, each of which joins one rendered item per member."""
     return {
         f"joined.{name}": text.separator.join(
             render(text.item, values[member]) for member in text.of or [member.name for member in description.members]

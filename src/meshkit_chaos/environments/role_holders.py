@@ -1,4 +1,4 @@
-"""Which members have a role now: all are asked its check at once. Refuses a role that the environment does not know."""
+"""Determine which members currently have a role, by running the role's check on all members at once."""
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ from meshkit_chaos.slo import Check, Duration
 async def role_holders(
     role: str, description: EnvironmentDescription, *, ask: Ask, timeout_of: Callable[[Check], Duration]
 ) -> frozenset[str]:
+    """Return the members that pass the check of a role. Raises EnvironmentProblem if the role is unknown."""
     check = description.roles.get(role)
     if check is None:
         raise EnvironmentProblem(f"environment {description.name} has no role {role!r}")

@@ -1,8 +1,7 @@
-"""Secrets: read where they are used, and hidden wherever their values would be written.
+"""Read secrets where they are used, and redact their values wherever they would be written.
 
-Takes the references of an environment document; gives texts with the values filled in, for a member's environment, a command
-line or a request, and a ``Redactor`` that puts ``[secret NAME]`` in their place in everything else. Refuses values too short to
-be told from ordinary text. No value is part of any ``repr``.
+``Secrets`` fills the values into a member's environment, a command line or a request. ``Redactor`` replaces them with ``[secret
+NAME]`` everywhere else. Values too short to distinguish from ordinary text are rejected. No ``repr`` contains a value.
 """
 
 from __future__ import annotations
@@ -32,12 +31,12 @@ _ESCAPE: Final = re.compile(r"%[0-9A-F]{2}")
 
 
 def reference(name: str) -> str:
-    """How a text refers to a secret; what stands in state files and records instead of the value."""
+    """Return the ``${secret.NAME}`` placeholder that state files and records contain instead of the value."""
     return f"${{secret.{name}}}"
 
 
 class Secrets:
-    """The secrets of one environment, read once. One that cannot be read is no error until it is needed."""
+    """The secrets of one environment, read once. An unreadable secret is not an error until it is needed."""
 
     def __init__(self, sources: Mapping[str, SecretSource], *, folder: Path) -> None:
         self._values: dict[str, str] = {}
@@ -50,19 +49,20 @@ class Secrets:
 
     @classmethod
     def of(cls, description: EnvironmentDescription) -> Secrets:
+        """Read the secrets that an environment declares, including the credentials of its metric source."""
         return cls({**description.secrets, **_of_metrics(description)}, folder=Path(description.path).parent)
 
     def __repr__(self) -> str:
         return f"Secrets({', '.join((*self._values, *self._missing))})"
 
     def refuse_missing(self) -> None:
-        """Raises CannotRun with every secret that cannot be read: before a run, none may be missing."""
+        """Raise CannotRun if any secret could not be read, listing all of them. A run needs every secret."""
         if self._missing:
             told = "; ".join(error.message for error in self._missing.values())
             raise CannotRun(told, hint=next(iter(self._missing.values())).hint)
 
     def reveal(self, text: str) -> str:
-        """Fill in the values. Raises EnvironmentProblem for one that cannot be read."""
+        """Replace the secret references in a text with their values. Raises EnvironmentProblem if one is unreadable."""
 
         def value(found: re.Match[str]) -> str:
             if (missing := self._missing.get(found[1])) is not None:
@@ -72,7 +72,7 @@ class Secrets:
         return _REFERENCE.sub(value, text)
 
     def include(self, name: str, value: str) -> None:
-        """Hide one more value, from wherever it was read. To be called before ``redactor`` is first asked for."""
+        """Add a value that was read elsewhere, so that it is redacted too. Call this before ``redactor`` is first used."""
         self._values[name] = value
 
     @cached_property
@@ -81,7 +81,10 @@ class Secrets:
 
 
 def read_secret(name: str, source: SecretSource, *, folder: Path) -> str:
-    """The value. Raises CannotRun, which says where it was looked for and never what was found."""
+    """Read a secret's value from its environment variable or file.
+
+    Raises CannotRun, whose message names the source but never contains the value.
+    """
     value = _of_variable(name, source.env) if source.env is not None else _of_file(name, folder / (source.file or ""))
     if len(value) < SHORTEST:
         raise CannotRun(
@@ -122,7 +125,7 @@ def _of_file(name: str, path: Path) -> str:
 
 
 def _of_metrics(description: EnvironmentDescription) -> dict[str, SecretSource]:
-    """The credentials of a metric source: read by whoever connects, hidden like all others."""
+    """Return the credentials of the external metric source, which must be redacted like all other secrets."""
     external = description.metrics.external if description.metrics is not None else None
     if external is None:
         return {}
@@ -132,7 +135,7 @@ def _of_metrics(description: EnvironmentDescription) -> dict[str, SecretSource]:
 
 
 def anchored(description: EnvironmentDescription) -> EnvironmentDescription:
-    """The same with absolute paths: for a state file, which is read from other working directories."""
+    """Return the description with absolute paths, because state files are read from other working directories."""
     folder = Path(description.path).absolute().parent
     secrets = {
         name: source if source.file is None else SecretSource(file=str(folder / source.file))
@@ -142,7 +145,7 @@ def anchored(description: EnvironmentDescription) -> EnvironmentDescription:
 
 
 class Redactor:
-    """Replaces values, in every form in which they are usually written, by ``[secret NAME]``."""
+    """A filter that replaces secret values, in all their usual encodings, with ``[secret NAME]``."""
 
     def __init__(self, values: Mapping[str, str]) -> None:
         names: dict[bytes, str] = {}
@@ -161,17 +164,19 @@ class Redactor:
         return self._pattern is not None
 
     def data(self, data: bytes) -> bytes:
-        if self._pattern is None or not self.found_in(data):  # to look for each form is many times faster than for any
+        """Replace every secret value in ``data`` with ``[secret NAME]``."""
+        if self._pattern is None or not self.found_in(data):  # substring searches are much faster than the regex
             return data
         return self._pattern.sub(lambda found: f"[secret {self._names[found[0]]}]".encode(), data)
 
     def text(self, text: str) -> str:
+        """Replace every secret value in ``text`` with ``[secret NAME]``."""
         if self._pattern is None:
             return text
         return self.data(text.encode(errors="surrogatepass")).decode(errors="surrogatepass")
 
     def found_in(self, data: bytes) -> tuple[str, ...]:
-        """The names of the secrets whose values are there, each once."""
+        """Return the sorted names of the secrets whose values occur in ``data``."""
         return tuple(sorted({name for form, name in self._names.items() if form in data}))
 
 
@@ -179,11 +184,15 @@ HIDES_NOTHING: Final = Redactor({})
 
 
 def forms(value: str) -> frozenset[str]:
-    """A value as it is, escaped (JSON, Python, HTML, URL), in base64 at any alignment, and in hexadecimal."""
+    """Return the forms in which a secret may appear in output.
+
+    These are the plain value, the escaped value (JSON, Python, HTML, URL), base64 at any alignment, and hexadecimal.
+    """
     return frozenset(form for form in _forms(value) if len(form) >= SHORTEST)
 
 
 def _forms(value: str) -> Iterator[str]:
+    """Yield the escaped and encoded forms of a secret, and the escaped forms of each long line of a multi-line one."""
     yield from _escaped(value)
     yield from _encoded(value.encode(errors="surrogatepass"))
     if "\n" in value:  # output is often seen line by line
@@ -193,6 +202,7 @@ def _forms(value: str) -> Iterator[str]:
 
 
 def _escaped(value: str) -> Iterator[str]:
+    """Yield a value unchanged, and escaped for JSON, Python, HTML and URLs."""
     yield value
     yield json.dumps(value)[1:-1]
     yield json.dumps(value, ensure_ascii=False)[1:-1]
@@ -211,6 +221,7 @@ def _escaped(value: str) -> Iterator[str]:
 
 
 def _encoded(value: bytes) -> Iterator[str]:
+    """Yield a value in hexadecimal, and in base64 at each of the three alignments."""
     yield value.hex()
     yield value.hex().upper()
     for before in range(3):  # ``user:value`` in base64 holds the value at one of three alignments

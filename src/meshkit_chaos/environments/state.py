@@ -1,6 +1,7 @@
-"""The folder of one environment: what was deployed (all that starts a member again), its lease, its quarantine.
+"""The state directory of one environment: its deployment, lease, quarantine and open run.
 
-It belongs to one user; what another user could have written is refused.
+The saved deployment has everything needed to restart a member. The directory belongs to one user, and state that another user
+could have written is rejected.
 """
 
 from __future__ import annotations
@@ -32,13 +33,17 @@ _MARKER: Final = re.compile(r"[0-9A-HJKMNP-TV-Z]{26}")
 
 
 class MemberSpec(Struct, frozen=True, kw_only=True):
-    """One member, every template filled in. ``folder`` is its data folder; ``values`` fill the templates of its checks.
+    """The launch specification of one member, with all templates filled in.
 
-    ``files``: what is written there before its first start, by path below it, secrets not filled in.
-    ``binary``: which of the environment's binaries it is; its program is then the copy of that. ``client``: it is none of the
-    mesh's members, but uses it; ``once``: and it ends when it has done its work. ``joining``: environment variables besides,
-    when it joins a mesh that is there. ``disk``: so many bytes has the file system that is its folder alone.
-    ``dependency``: the mesh's members need it, and it is none of them. ``user``: as whom it runs, where that is not ours.
+    ``folder`` is its data directory, and ``values`` fill the templates of its checks. ``files`` are written below ``folder``
+    before the first start, with secrets not filled in. ``binary`` names one of the environment's binaries, whose copy the
+    member then runs.
+
+    ``client`` marks a program that uses the system under test, and ``once`` a client that exits when its work is done.
+    ``dependency`` marks a service that the members need.
+
+    ``joining`` holds extra environment variables for joining an existing cluster. ``disk`` is the size in bytes of a dedicated
+    file system for ``folder``. ``user`` is the user to run as, if that is not the current user.
     """
 
     name: str
@@ -59,18 +64,21 @@ class MemberSpec(Struct, frozen=True, kw_only=True):
 
     @property
     def of_mesh(self) -> bool:
-        """Whether it is one of the mesh's own members."""
+        """Whether this is a member of the system under test, and not a client or a dependency."""
         return not (self.client or self.dependency)
 
 
 def ports_of(spec: MemberSpec) -> dict[str, int]:
-    """Its ports by their names."""
+    """Return a member's port numbers by port name."""
     found = ((name.partition("member.port."), text) for name, text in spec.values.items())
     return {port: int(text) for (before, mark, port), text in found if mark and not before}
 
 
 class EnvironmentState(Struct, frozen=True, kw_only=True):
-    """``binaries``: what was copied and verified at deployment, by name."""
+    """The saved state of a deployed environment.
+
+    ``binaries`` describes the binaries that were copied and verified at deployment, by name.
+    """
 
     schema: int = 1
     id: str
@@ -84,9 +92,10 @@ class EnvironmentState(Struct, frozen=True, kw_only=True):
 
 
 class Quarantine(Struct, frozen=True, kw_only=True):
-    """Why the environment must not be used until ``recover`` has run.
+    """The reason why an environment must not be used until ``recover`` has run.
 
-    ``run`` is the folder of the run that left it so, as it was then; ``id`` its ULID, by which it is known wherever it lies.
+    ``run`` is the directory, at the time, of the run that left the environment dirty. ``id`` is that run's ULID, which
+    identifies it even if it was moved.
     """
 
     run: str
@@ -95,14 +104,14 @@ class Quarantine(Struct, frozen=True, kw_only=True):
 
 
 class OpenRun(Struct, frozen=True, kw_only=True):
-    """The run that an environment is open for: ``run`` and ``id`` as in ``Quarantine``."""
+    """The run that has started in an environment and has not finished: its directory ``run`` and its ULID ``id``."""
 
     run: str
     id: str = ""
 
 
 def save_state(folder: Path, state: EnvironmentState) -> None:
-    """Raises CannotRun where it cannot be written: nothing could be undone from there."""
+    """Write an environment's state durably. Raises CannotRun on failure, because nothing could be undone without it."""
     try:
         make_folders(folder, mode=0o700)
         write_durably(folder / STATE, encode_pretty(state))
@@ -119,7 +128,10 @@ def _unwritable(folder: Path, error: OSError) -> CannotRun:
 
 
 def load_state(folder: Path) -> EnvironmentState | None:
-    """None where nothing was ever deployed. Raises EnvironmentProblem for what is not ours or cannot be read."""
+    """Read an environment's saved state, or return None if nothing was deployed.
+
+    Raises EnvironmentProblem if the state is unreadable or another user could have written it.
+    """
     path = folder / STATE
     if not path.exists():
         return None
@@ -132,7 +144,10 @@ def load_state(folder: Path) -> EnvironmentState | None:
 
 
 def owned_state(folder: Path) -> EnvironmentState | None:
-    """``load_state``, and that it says the same of itself: this user's, with a marker that can be one."""
+    """Load an environment's state, and check that it names this user as its owner and has a valid marker.
+
+    Returns None if nothing was deployed. Raises EnvironmentProblem.
+    """
     state = load_state(folder)
     if state is None:
         return None
@@ -144,6 +159,7 @@ def owned_state(folder: Path) -> EnvironmentState | None:
 
 
 def _refuse_foreign(path: Path) -> None:
+    """Raise EnvironmentProblem if a path is a symbolic link, belongs to another user, or is writable by others."""
     found = path.lstat()
     if found.st_uid != os.getuid() or stat.S_ISLNK(found.st_mode) or found.st_mode & 0o022:
         raise EnvironmentProblem(
@@ -154,19 +170,23 @@ def _refuse_foreign(path: Path) -> None:
 
 
 def take_lease(folder: Path, *, holder: str) -> int:
-    """Hold the environment: a descriptor whose lock lasts as long as any process has it open. Raises EnvironmentBusy."""
+    """Lock an environment and return the lock's descriptor. Raises EnvironmentBusy.
+
+    The lock lasts as long as any process keeps the descriptor open.
+    """
     while True:
         descriptor = _lock(folder)
         if _stands_at(descriptor, folder / LEASE):
             break
-        os.close(descriptor)  # `env down` removed it between open and lock: whoever comes next would lock another file
-    with contextlib.suppress(OSError):  # who holds it is a courtesy, which a full disk refuses; the lock is what counts
+        os.close(descriptor)  # `env down` removed the file between open and lock
+    with contextlib.suppress(OSError):  # the holder's name is optional; only the lock matters
         os.ftruncate(descriptor, 0)
         os.write(descriptor, holder.encode())
     return descriptor
 
 
 def _lock(folder: Path) -> int:
+    """Open and lock the lease file without blocking, and return its descriptor. Raises EnvironmentBusy."""
     try:
         make_folders(folder, mode=0o700)
         descriptor = os.open(folder / LEASE, os.O_RDWR | os.O_CREAT, 0o600)
@@ -185,6 +205,7 @@ def _lock(folder: Path) -> int:
 
 
 def _stands_at(descriptor: int, path: Path) -> bool:
+    """Return whether ``path`` still refers to the file that is open as ``descriptor``."""
     try:
         return os.path.samestat(os.fstat(descriptor), path.stat())
     except FileNotFoundError:
@@ -193,7 +214,7 @@ def _stands_at(descriptor: int, path: Path) -> bool:
 
 @contextlib.contextmanager
 def leased(folder: Path, *, holder: str) -> Iterator[None]:
-    """Hold the environment for a while. Raises EnvironmentBusy."""
+    """Lock an environment for the duration of a ``with`` block. Raises EnvironmentBusy."""
     descriptor = take_lease(folder, holder=holder)
     try:
         yield
@@ -202,7 +223,10 @@ def leased(folder: Path, *, holder: str) -> Iterator[None]:
 
 
 def is_held(folder: Path, *, by: str) -> bool:
-    """Whether a run or its watchdog is at work there: an open run that nobody holds has crashed. ``by``: who asks."""
+    """Return whether a run or its watchdog holds the environment's lease.
+
+    An open run whose lease is free has crashed. ``by`` names the caller, which takes the lease briefly to test it.
+    """
     try:
         with leased(folder, holder=by):
             return False
@@ -211,12 +235,13 @@ def is_held(folder: Path, *, by: str) -> bool:
 
 
 def quarantine(folder: Path, why: Quarantine) -> None:
+    """Mark an environment as dirty, so that no run can use it until it is recovered."""
     make_folders(folder, mode=0o700)
     write_durably(folder / QUARANTINE, encode_pretty(why))
 
 
 def quarantined(folder: Path) -> Quarantine | None:
-    """Why an environment is dirty; None where it is not. A note that cannot be read is one all the same."""
+    """Return why an environment is dirty, or None if it is clean. An unreadable quarantine file counts as dirty."""
     unreadable = Quarantine(run="", differences=(f"{folder / QUARANTINE} cannot be read",))
     return _note(folder / QUARANTINE, Quarantine, unreadable=lambda _: unreadable)
 
@@ -226,7 +251,10 @@ def lift_quarantine(folder: Path) -> None:
 
 
 def note_open_run(folder: Path, run: OpenRun) -> None:
-    """Put on disk that a run is at work there. Raises CannotRun where that cannot be written: the run must not begin."""
+    """Record on disk that a run is in progress in an environment.
+
+    Raises CannotRun if the record cannot be written, in which case the run must not start.
+    """
     try:
         write_durably(folder / OPEN_RUN, encode_pretty(run))
     except OSError as error:
@@ -237,16 +265,23 @@ def note_open_run(folder: Path, run: OpenRun) -> None:
 
 
 def open_run(folder: Path) -> OpenRun | None:
-    """The run that is at work there, or has crashed; None where there is none. Plain text is the run's folder alone."""
+    """Return the run that is in progress or has crashed in an environment, or None.
+
+    A file with plain text instead of JSON holds only the run's directory.
+    """
     return _note(folder / OPEN_RUN, OpenRun, unreadable=lambda text: OpenRun(run=text))
 
 
 def forget_open_run(folder: Path) -> None:
+    """Remove the record that a run is in progress in an environment."""
     (folder / OPEN_RUN).unlink(missing_ok=True)
 
 
 def _note(path: Path, kind: type[T], *, unreadable: Callable[[str], T]) -> T | None:
-    """A note that somebody left, None where nobody did. One that cannot be understood still says that it was left."""
+    """Decode a JSON file whose presence marks a state, or return None if it does not exist.
+
+    A file that cannot be decoded still counts: ``fallback`` builds the result from its text.
+    """
     if not path.exists():
         return None
     try:

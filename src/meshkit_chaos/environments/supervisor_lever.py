@@ -1,7 +1,8 @@
-"""One lever of a member that supervisord keeps alive, or one look at it, as a program: ``… ACT PROGRAM SERVER``.
+"""A program that runs one action or state query on a member managed by supervisord: ``… ACTION PROGRAM SERVER``.
 
-``SERVER`` is where supervisord listens: ``unix:///run/supervisor.sock`` or ``http://127.0.0.1:9001``. Ends with 0, or says why
-not. Stored environments and records name this module in their commands, so it cannot move to ``kinds/attached``.
+``SERVER`` is supervisord's address, such as ``unix:///run/supervisor.sock`` or ``http://127.0.0.1:9001``. The program exits
+with code 0, or prints why it failed. Stored environments and records name this module in their commands, so it cannot move to
+``kinds/attached``.
 """
 
 from __future__ import annotations
@@ -21,6 +22,8 @@ _WITHIN_S: Final = 10.0
 
 
 class _Local(http.client.HTTPConnection):
+    """An HTTP connection over a Unix domain socket."""
+
     def __init__(self, path: str) -> None:
         super().__init__("localhost", timeout=_WITHIN_S)
         self._path = path
@@ -32,18 +35,20 @@ class _Local(http.client.HTTPConnection):
 
 
 class _OverSocket(xmlrpc.client.Transport):
+    """An XML-RPC transport over a Unix domain socket."""
+
     def __init__(self, path: str) -> None:
         super().__init__()
         self._path = path
 
     def make_connection(self, host: Any) -> http.client.HTTPConnection:
         connection = _Local(self._path)
-        self._connection = host, connection  # by which it is closed
+        self._connection = host, connection  # Transport.close() closes this
         return connection
 
 
 def supervisord_at(server: str) -> xmlrpc.client.ServerProxy:
-    """Its XML-RPC interface; close it when done."""
+    """Return an XML-RPC client for supervisord at a ``unix://`` or HTTP address. The caller must close it."""
     path = server.removeprefix("unix://")
     if path != server:
         return xmlrpc.client.ServerProxy("http://localhost/RPC2", transport=_OverSocket(path))
@@ -51,12 +56,15 @@ def supervisord_at(server: str) -> xmlrpc.client.ServerProxy:
 
 
 def pull(act: str, program: str, supervisor: Any) -> None:
-    """A kill must not be undone by supervisord: it is told to stop a process that is frozen, so it can only be killed."""
+    """Kill, stop, start, pause or resume a program through supervisord.
+
+    supervisord must not restart a killed program. The program is therefore frozen, marked as stopping, and only then killed.
+    """
     match act:
         case "kill":
             with _unless_dead():
                 supervisor.signalProcess(program, "STOP")
-            supervisor.stopProcess(program, False)  # also where it is dead, and about to be started again
+            supervisor.stopProcess(program, False)  # also cancels the pending restart of a dead program
             with _unless_dead():
                 supervisor.signalProcess(program, "KILL")
         case "stop":
@@ -73,6 +81,7 @@ def pull(act: str, program: str, supervisor: Any) -> None:
 
 @contextlib.contextmanager
 def _unless_dead() -> Iterator[None]:
+    """Suppress supervisord's error for a program that is not running."""
     try:
         yield
     except xmlrpc.client.Fault as fault:
@@ -81,7 +90,7 @@ def _unless_dead() -> Iterator[None]:
 
 
 def look(asked: str, program: str, supervisor: Any) -> str:
-    """``up``, ``paused``: yes or no; ``identity``: pid and start time."""
+    """Query supervisord about a program: "yes" or "no" for ``up`` and ``paused``, pid and start time for ``identity``."""
     info = supervisor.getProcessInfo(program)
     pid = info["pid"]
     match asked:

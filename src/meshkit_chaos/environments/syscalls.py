@@ -1,6 +1,6 @@
-"""Linux system calls that not every Python has a function for. Each raises OSError as those of ``os`` do.
+"""Wrappers for Linux system calls that some Python builds lack. Each raises OSError, as the ``os`` functions do.
 
-A Python that was built for old systems, such as conda's, lacks them whatever the kernel that it runs on can do.
+A Python that was built for old systems, such as conda's, lacks them even if the running kernel supports them.
 """
 
 from __future__ import annotations
@@ -21,22 +21,22 @@ _PR_SET_PDEATHSIG: Final = 1
 
 
 def pidfd_open(pid: int) -> int:
-    """A descriptor that names this very process, also after its pid was reused."""
+    """Open a descriptor that refers to this exact process, even after its pid is reused."""
     return _call("syscall", _PIDFD_OPEN, pid, 0)
 
 
 def pidfd_send_signal(process: int, number: int) -> None:
-    """Signal the process that a pidfd names."""
+    """Send a signal to the process that a pidfd refers to."""
     _call("syscall", _PIDFD_SEND_SIGNAL, process, number, None, 0)
 
 
 def pidfd_getfd(process: int, descriptor: int) -> int:
-    """A copy of a descriptor of the process that a pidfd names."""
+    """Duplicate a file descriptor of the process that a pidfd refers to."""
     return _call("syscall", _PIDFD_GETFD, process, descriptor, 0)
 
 
 def memfd_create(name: str) -> int:
-    """The descriptor of a new file that is on no disk."""
+    """Create an anonymous in-memory file and return its descriptor."""
     return _call("memfd_create", name.encode(), _MFD_CLOEXEC)
 
 
@@ -48,6 +48,7 @@ def die_with_parent(parent: int, number: signal.Signals = signal.SIGKILL) -> Non
 
 
 def _call(name: str, *arguments: int | bytes | None) -> int:
+    """Call a C library function by name. Raises OSError if it fails or does not exist."""
     function = getattr(ctypes.CDLL(None, use_errno=True), name, None) if sys.platform == "linux" else None
     if function is None:
         raise OSError(errno.ENOSYS, os.strerror(errno.ENOSYS))

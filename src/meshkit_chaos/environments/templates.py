@@ -1,4 +1,4 @@
-"""Fill ``${…}`` in an environment's texts. An unknown name is an error, never an empty text."""
+"""Fill in ``${…}`` placeholders in an environment's strings. An unknown name is an error, never an empty string."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _PORT: Final = re.compile(r":(?:\d|\$\{)")
 
 
 def render(text: str, values: Mapping[str, str]) -> str:
-    """Replace every ``${name}``. Raises EnvironmentProblem with the nearest known name."""
+    """Replace every ``${name}`` with its value. An unknown name raises EnvironmentProblem with the closest match."""
 
     def value(found: re.Match[str]) -> str:
         name = found[1].strip()
@@ -45,12 +45,12 @@ def _needs_brackets(value: str, place: re.Match[str]) -> bool:
 
 
 def render_check(check: Check, values: Mapping[str, str]) -> Check:
-    """The same check with every text filled in."""
+    """Return a copy of a check with all its templates filled in."""
     return each_text(check, lambda text: render(text, values))
 
 
 def each_text(check: Check, change: Callable[[str], str]) -> Check:
-    """The same check with every text changed."""
+    """Return a copy of a check with ``transform`` applied to each string that may contain a template."""
     match check:
         case HttpCheck():
             return msgspec.structs.replace(

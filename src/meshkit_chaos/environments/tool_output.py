@@ -1,4 +1,4 @@
-"""Run one of the operator's tools for all that it prints: Docker, Compose, kustomize, a credential plugin."""
+"""Run an external tool, such as Docker, Compose, kustomize or a credential plugin, and capture its whole output."""
 
 from __future__ import annotations
 
@@ -19,9 +19,10 @@ _QUOTED: Final = 600
 async def output_of(
     argv: Sequence[str], *, what: str, env: Mapping[str, str], given: bytes = b"", within_s: float = 60, install: str = ""
 ) -> bytes:
-    """``given``: its input. ``install``: the hint where it is missing.
+    """Run a tool and return its stdout. ``install_hint`` is shown if the tool is missing.
 
-    Raises EnvironmentProblem with its last complaint, never with its output, which may hold credentials.
+    On failure, raises EnvironmentProblem with the end of stderr. The error never includes stdout, which may contain
+    credentials.
     """
     try:
         process = await asyncio.create_subprocess_exec(
@@ -40,7 +41,7 @@ async def output_of(
     finally:
         if process.returncode is None:
             with contextlib.suppress(ProcessLookupError):
-                os.killpg(process.pid, signal.SIGKILL)  # with its children: Compose is one of `docker`
+                os.killpg(process.pid, signal.SIGKILL)  # with its children: Compose is a child of `docker`
             await asyncio.shield(process.communicate())
     if process.returncode:
         raise EnvironmentProblem(f"{what} exited with code {process.returncode}: {_complaint(said)}")
@@ -48,7 +49,10 @@ async def output_of(
 
 
 def _complaint(said: bytes) -> str:
-    """Its last lines. Where the very last repeats an earlier one, as with Compose, the rest is only progress."""
+    """Return the last lines of a tool's stderr as one line.
+
+    If the final line repeats an earlier one, as with Compose, the other lines are only progress output and are dropped.
+    """
     *before, last = [line.strip() for line in said.decode(errors="replace").splitlines() if line.strip()][-_QUOTED_LINES:] or [
         ""
     ]

@@ -1,4 +1,4 @@
-"""An event loop in which time jumps: whenever nothing is ready, it is the next timer's instant. Whole runs take moments."""
+"""An asyncio event loop that jumps to the next timer whenever nothing is ready, so simulated runs finish at once."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ _ORIGIN_S = 1000.0
 
 
 class _JumpingSelector(selectors.DefaultSelector):
-    """Never waits: it tells the loop how long it would have waited."""
+    """A selector that advances the loop's virtual time instead of waiting."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -24,7 +24,7 @@ class _JumpingSelector(selectors.DefaultSelector):
 
     def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
         if timeout is not None and timeout <= 0:
-            return []  # something is ready in the loop itself: whoever writes to it from outside is heard when nothing is
+            return []  # the loop has work; external events wait until it is idle
         ready = super().select(0)
         if not ready and self.loop is not None:
             if timeout is None:
@@ -34,7 +34,10 @@ class _JumpingSelector(selectors.DefaultSelector):
 
 
 class VirtualTimeLoop(asyncio.SelectorEventLoop):
-    """Real sockets have no place in it, because no time would pass for them. Work meant for a thread is done at once."""
+    """An event loop that skips ahead to the next timer instead of sleeping.
+
+    Real sockets cannot be used in it, because no time would pass for them. Work meant for a thread runs immediately.
+    """
 
     def __init__(self) -> None:
         selector = _JumpingSelector()
@@ -64,7 +67,7 @@ class VirtualTimeLoop(asyncio.SelectorEventLoop):
 
 
 class VirtualClock:
-    """The clock of a virtual-time loop. ``wall_ns``: the wall time at which it begins."""
+    """The clock of a virtual-time loop. ``wall_ns`` is the wall time at which it starts."""
 
     def __init__(self, loop: VirtualTimeLoop, *, wall_ns: int = _WALL_NS + round(_ORIGIN_S * 1e9)) -> None:
         self._loop = loop
@@ -78,7 +81,7 @@ class VirtualClock:
 
 
 def run_virtually(loop: VirtualTimeLoop, work: Coroutine[Any, Any, T]) -> T:
-    """Run a coroutine to its end and close the loop, whatever ended it."""
+    """Run a coroutine to completion on a virtual-time loop, then cancel leftover tasks and close the loop."""
     with contextlib.closing(loop):
         try:
             return loop.run_until_complete(work)

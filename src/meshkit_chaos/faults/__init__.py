@@ -1,4 +1,7 @@
-"""Faults and the levers they pull. Pure data and pure functions."""
+"""The definitions of all faults, and of the actions (levers) that inject and revert them.
+
+This package contains only data and pure functions.
+"""
 
 from meshkit_chaos.faults.catalogue import CATALOGUE, nearest
 from meshkit_chaos.faults.conditions import (

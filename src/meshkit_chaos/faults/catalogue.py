@@ -1,6 +1,6 @@
-"""The fault catalogue: every kind by its name.
+"""The catalogue of all fault kinds, by name.
 
-The kinds themselves stand in the modules beside this one, each described once, in terms of levers.
+Each kind is defined once, in terms of actions, in another module of this package.
 """
 
 from __future__ import annotations
@@ -75,7 +75,10 @@ _ALIKE: Final = 0.5
 
 
 def nearest(kind: str) -> str | None:
-    """The known kind that looks most like ``kind``, if any does. A word of its name says more than letters."""
+    """Return the known fault kind that is most similar to ``kind``, or None if none is close.
+
+    A shared word counts for more than similar spelling.
+    """
     words = {*re.split(r"[-_ ]", kind.lower())}
 
     def likeness(known: str) -> tuple[int, float]:

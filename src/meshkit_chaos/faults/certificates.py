@@ -1,4 +1,4 @@
-"""Faults of certificates: a member shows one that its peers and clients must refuse, or a new one that they must take."""
+"""Certificate faults: a member presents a certificate that its peers must reject, or a new one that they must accept."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _REFUSED_AS: Final[dict[WrongCertificate, frozenset[int]]] = {
     "wrong-name": frozenset({62, 64}),
     "other-authority": frozenset({7, 18, 19, 20, 21}),
 }
-"""OpenSSL's numbers for what a client must say to each."""
+"""The OpenSSL verification results that a client must report for each kind of certificate."""
 _RECONNECT: Final = Parameter(
     name="reconnect",
     type="flag",
@@ -45,7 +45,10 @@ _BELIEVES: Final = Parameter(
 
 
 def _fault(kind: str, what: WrongCertificate, summary: str, effect: str, *more: Parameter) -> Fault:
+    """Define a fault that replaces a member's certificate with the given variant."""
+
     def condition(aim: Aim) -> OtherCertificate:
+        """Build the certificate replacement that an injection's parameters describe."""
         given = aim.parameters
         return OtherCertificate(
             what=what,
@@ -74,7 +77,10 @@ def _fault(kind: str, what: WrongCertificate, summary: str, effect: str, *more: 
 
 
 def _lack(what: WrongCertificate) -> Lack:
+    """Return a function that verifies that a member serves this certificate variant, and that clients react as expected."""
+
     def lack(aim: Aim, reading: Reading) -> str | None:
+        """Return why the new certificate has not taken effect, or None if it has."""
         if Figure.CERTIFICATE_SERVED not in reading.measured:
             return "the member does not accept TLS handshakes on the port set in `certificates`"
         if not reading.measured[Figure.CERTIFICATE_SERVED]:

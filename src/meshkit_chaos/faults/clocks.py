@@ -1,4 +1,4 @@
-"""Faults of time: a member's own clock is wrong, and never the machine's."""
+"""Clock faults, which change a member's own clock and never the machine's."""
 
 from __future__ import annotations
 
@@ -12,10 +12,11 @@ from meshkit_chaos.faults.parameters import Parameter
 
 _NEAR_S: Final = 0.05
 _HALF: Final = 0.5
-"""A speed is measured within a moment: that is enough to tell it from another one, not to tell it exactly."""
+"""The relative tolerance. Drift is measured only briefly, which distinguishes speeds but is not exact."""
 
 
 def _sign(aim: Aim, onward: str) -> int:
+    """Return 1 if the fault's ``direction`` parameter equals ``positive``, otherwise -1."""
     return 1 if aim.text("direction") == onward else -1
 
 
@@ -24,6 +25,7 @@ def _jumped(aim: Aim) -> MovedClock:
 
 
 def _skewed(aim: Aim) -> MovedClock:
+    """Build the clock offset and drift of a ``clock-skew`` fault. Raises ValueError for invalid parameters."""
     off, drift = aim.duration("off").seconds, aim.ratio("drift").value
     if not off and not drift:
         raise ValueError("set `off` or `drift`; without either, the clock would not change")
@@ -34,7 +36,10 @@ def _skewed(aim: Aim) -> MovedClock:
 
 
 def _lack(_aim: Aim, reading: Reading) -> str | None:
-    """All that moves the member's clock adds up, so what was measured is held against all of it."""
+    """Return why the member's clock does not have the expected offset and speed, or None if it does.
+
+    Clock faults add up, so the measurement is compared with the sum of all active clock faults.
+    """
     figures = reading.measured
     if outside := figures[Figure.PROCESSES_OUTSIDE]:
         return f"{outside:g} of the member's processes still use the machine's clock"
@@ -50,6 +55,7 @@ def _lack(_aim: Aim, reading: Reading) -> str | None:
 
 
 def _never_read(_aim: Aim, reading: Reading) -> str | None:
+    """Return a message if no process of the member has read the changed clock, otherwise None."""
     return None if reading.measured[Figure.CLOCK_READERS] else "none of the member's processes has read the changed clock"
 
 

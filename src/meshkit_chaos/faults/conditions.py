@@ -1,7 +1,7 @@
-"""What a member can be put under besides its death: a limit, another clock, another certificate, a lever of the operator's.
+"""Conditions that a fault can apply to a member: a resource limit, a shifted clock, a certificate or a custom action.
 
-Each condition is a value with its figures in plain units; the lever that imposes it bears its name. A member may be under
-several of one kind: then the strictest holds.
+Each condition is a value in plain units, and the action that applies it has the same name. If a member has several limits of
+one kind, the strictest applies.
 """
 
 from __future__ import annotations
@@ -30,21 +30,21 @@ Act = Literal["kill", "stop", "pause"]
 
 WrongCertificate = Literal["expired", "rotated", "wrong-name", "other-authority"]
 NOT_MEASURED: Final = "its use of the limit could not be measured: "
-"""Begins the detail of a toll that is neither proved nor disproved."""
+"""The prefix of the message for an impact (toll) that is neither proved nor disproved."""
 
 
 class DescriptorLimit(Struct, frozen=True, kw_only=True, tag_field="condition", tag="limit-descriptors"):
-    """Each of the member's processes may open so many files and connections more than it has open when the limit comes."""
+    """A file descriptor limit: each process may open ``more`` files and connections than it has open at the injection."""
 
     more: int
 
 
 class OtherCertificate(Struct, frozen=True, kw_only=True, tag_field="condition", tag="replace-certificate"):
-    """The member has another certificate than it was deployed with; of several, the newest holds.
+    """A replacement for the certificate that a member was deployed with. With several, the newest applies.
 
-    ``ago``: for how long it has been ``expired``. ``believes``: of ``other-authority``, whom the member believes from then on.
-    ``restart`` and ``reconnect``: what is done so that it takes effect on a server that reads its certificate only when it
-    starts, and on connections that are open.
+    ``ago`` is how long ago an ``expired`` certificate expired. ``believes`` selects which authorities the member trusts with
+    ``other-authority``. ``restart`` applies the change to a server that reads its certificate only at startup, and
+    ``reconnect`` applies it to open connections.
     """
 
     what: WrongCertificate
@@ -55,14 +55,15 @@ class OtherCertificate(Struct, frozen=True, kw_only=True, tag_field="condition",
 
 
 class CpuLimit(Struct, frozen=True, kw_only=True, tag_field="condition", tag="limit-cpu"):
-    """All processes of the member together get so much of one processor: 1 is all of it."""
+    """A CPU limit for all of a member's processes together. A ``share`` of 1 is one whole CPU."""
 
     share: float
 
 
 class MemoryLimit(Struct, frozen=True, kw_only=True, tag_field="condition", tag="limit-memory"):
-    """All processes of the member together may use more memory than they have when the limit comes: ``more`` bytes, and so much
-    of what they have then.
+    """A memory limit for all of a member's processes together, relative to their usage at the injection.
+
+    They may use ``more`` additional bytes, plus the share ``growth`` of that usage.
     """
 
     more: int = 0
@@ -70,22 +71,25 @@ class MemoryLimit(Struct, frozen=True, kw_only=True, tag_field="condition", tag=
 
 
 class IoLimit(Struct, frozen=True, kw_only=True, tag_field="condition", tag="limit-io"):
-    """The member may read, and write, so many bytes and so often in a second on its own disk; 0 is no limit."""
+    """A limit on the bytes (``size``) and operations per second on a member's own disk.
+
+    It applies separately to reads and writes. 0 means no limit.
+    """
 
     size: int = 0
     operations: int = 0
 
 
 class DiskFill(Struct, frozen=True, kw_only=True, tag_field="condition", tag="fill-disk"):
-    """Of the member's own disk so many bytes are left, until it frees some itself."""
+    """Fills a member's own disk so that ``left`` bytes stay free, until the member frees space itself."""
 
     left: int
 
 
 class MovedClock(Struct, frozen=True, kw_only=True, tag_field="condition", tag="move-clock"):
-    """The member's clock is ``ahead`` by so many seconds, and gains ``gains`` more each second; negative: behind, and loses.
+    """A shift of a member's clock: ``ahead`` by some seconds, and gaining ``gains`` seconds per second.
 
-    Several of them add up.
+    Negative values make the clock late or slow. Several shifts add up.
     """
 
     ahead: float = 0.0
@@ -93,9 +97,10 @@ class MovedClock(Struct, frozen=True, kw_only=True, tag_field="condition", tag="
 
 
 class ProcessHit(Struct, frozen=True, kw_only=True, tag_field="condition", tag="hit-process"):
-    """One process of the member, with all that it started, is ended at once, asked to end, or frozen; never its main one.
+    """Kills, stops or pauses one process of a member with its children, but never the member's main process.
 
-    ``program``: its name; ``arguments``: a pattern that is found in its command line. Where both are given, both must fit.
+    ``program`` is the process's name, and ``arguments`` is a pattern to find in its command line. If both are given, both must
+    match.
     """
 
     act: Act
@@ -104,7 +109,7 @@ class ProcessHit(Struct, frozen=True, kw_only=True, tag_field="condition", tag="
 
 
 class NamedLever(Struct, frozen=True, kw_only=True, tag_field="condition", tag="named-lever"):
-    """A lever of the operator's own, by its name in the environment's document, is pulled on the member."""
+    """A custom action from the environment file's ``named_levers``, applied to a member."""
 
     name: str
 
@@ -117,13 +122,16 @@ CONDITION_NAMES: Final[tuple[ConditionName, ...]] = get_args(ConditionName)
 
 
 def condition_name(condition: Condition) -> ConditionName:
-    """The name of the lever that imposes it."""
-    name: ConditionName = condition.__struct_config__.tag  # type: ignore[assignment]  # each tag is one of the names: a test holds it
+    """Return the name of the action that applies a condition."""
+    name: ConditionName = condition.__struct_config__.tag  # type: ignore[assignment]  # a test checks every tag
     return name
 
 
 def may_override(other: Condition, limit: Condition) -> bool:
-    """Whether ``other`` limits the same resource and may be stricter. Of limits in different units, either may be."""
+    """Return whether ``other`` limits the same resource as ``limit`` and may be stricter.
+
+    Of two limits in different units, either may be the stricter.
+    """
     match other, limit:
         case (CpuLimit(share=theirs), CpuLimit(share=ours)):
             return theirs < ours
@@ -138,12 +146,12 @@ def may_override(other: Condition, limit: Condition) -> bool:
 
 
 class Reading(Struct, frozen=True, kw_only=True):
-    """What was seen of a condition that is in force: its lever, and figures that were measured, not believed."""
+    """An observation of an active condition on a member: the action that applied it, and the measured figures."""
 
     lever: ConditionName
     figures: dict[str, float] = {}
     unmeasured: str = ""
-    """Why the figures cannot show whether the member met the limit; empty if they can."""
+    """The reason why the figures cannot show whether the member reached the limit. Empty if they can."""
 
     @classmethod
     def of(cls, lever: ConditionName, figures: Mapping[Figure, float], *, unmeasured: str = "") -> Reading:

@@ -1,7 +1,7 @@
-"""What a fault is: which levers inject it, which undo it, and which *effect* proves that it bit.
+"""The definition of a fault kind: the actions that inject and revert it, and the effect that proves it worked.
 
-A ``Fault`` is a description. It is given an ``Aim`` (who is hit, who else is there, with which parameters) and answers with
-typed lever calls. It knows no environment, touches nothing, and refuses (ValueError) an aim that it cannot be aimed at.
+A ``Fault`` is only a description. Given an ``Aim`` (the targets, the other members and the parameters), it returns typed action
+calls. It knows no environment, changes nothing, and raises ValueError for an aim that it cannot be applied to.
 """
 
 from __future__ import annotations
@@ -20,13 +20,12 @@ NO_LIMIT: Final = Duration(0)
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Aim:
-    """One injection as its fault sees it.
+    """The inputs of one injection of a fault: its targets, its parameters and the rest of the system under test.
 
-    ``node`` names it, uniquely in the run. ``targets`` are hit, in their declared order; ``members`` are all that the mesh has,
-    ``clients`` what uses it, ``dependencies`` what it needs. A target is a member, or one of the dependencies.
-    ``roles``: who has those that its parameters name.
-    ``parameters`` are complete. ``seed`` decides what is drawn. ``lasting``: how long levers that can expire by themselves may
-    stay.
+    ``node`` is the injection's name, which is unique in the run. ``targets`` are the affected members or dependencies, in
+    declared order. ``members``, ``clients`` and ``dependencies`` list the whole system. ``roles`` gives the holders of each
+    role that the parameters name. ``parameters`` include the defaults. ``seed`` determines random choices. ``lasting`` is how
+    long actions that can expire by themselves may stay in effect.
     """
 
     node: str
@@ -41,37 +40,46 @@ class Aim:
 
     @property
     def everyone(self) -> tuple[str, ...]:
-        """All that have links."""
+        """The names of all members, clients and dependencies, which are everything that has network links."""
         return (*self.members, *self.clients, *self.dependencies)
 
     def duration(self, name: str) -> Duration:
+        """Return the named parameter as a duration."""
         return Duration.parse(str(self.parameters[name]))
 
     def ratio(self, name: str) -> Ratio:
+        """Return the named parameter as a ratio."""
         return Ratio.parse(str(self.parameters[name]))
 
     def rate(self, name: str) -> int:
-        """Bits a second."""
+        """Return the named parameter in bits per second."""
         return parse_rate(str(self.parameters[name]))
 
     def size(self, name: str) -> int:
-        """Bytes."""
+        """Return the named parameter in bytes."""
         return parse_size(str(self.parameters[name]))
 
     def number(self, name: str) -> float:
+        """Return the named parameter as a float."""
         return float(self.parameters[name])
 
     def integer(self, name: str) -> int:
+        """Return the named parameter as an integer."""
         return int(self.number(name))
 
     def flag(self, name: str) -> bool:
+        """Return whether the named boolean parameter is true."""
         return self.parameters[name] is True
 
     def text(self, name: str) -> str:
+        """Return the named parameter as a string."""
         return str(self.parameters[name])
 
     def named(self, name: str) -> tuple[str, ...]:
-        """Those that an optional parameter names, by themselves or by a role; none where it is not given."""
+        """Return the members, clients and dependencies that an optional parameter lists, directly or by role.
+
+        Empty if the parameter is not set. Raises ValueError for an unknown name.
+        """
         if name not in self.parameters:
             return ()
         found: set[str] = set()
@@ -82,9 +90,13 @@ class Aim:
         return tuple(one for one in self.everyone if one in found)
 
     def drawn(self, among: tuple[str, ...], count: int) -> tuple[str, ...]:
-        """So many of them, in their order; the same for the same seed and node on every machine."""
+        """Choose ``count`` names at random, and return them in their original order.
+
+        The same seed and injection give the same choice on every machine.
+        """
 
         def rank(member: str) -> bytes:
+            """Return a member's pseudo-random sort key for this seed and injection."""
             return hashlib.sha256(f"{self.seed}/{self.node}/{member}".encode()).digest()
 
         chosen = set(sorted(among, key=rank)[:count])
@@ -93,31 +105,33 @@ class Aim:
 
 Calls = Callable[[Aim], tuple[LeverCall, ...]]
 States = Mapping[str, MemberState]
-"""What was seen of everybody at one moment."""
+"""The observed state of every member at one time, by name."""
 Effect = Callable[[Aim, str, States, States], str | None]
-"""Looks at one target, before the injection and after it: None when the fault bit, else what was seen instead."""
+"""Compares one target before and after an injection. Returns None if the fault took effect, or else what was seen."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Fault:
-    """One kind of fault.
+    """The definition of one fault kind: how to inject it, revert it and verify its effect.
 
-    ``inject`` and ``revert`` give the lever calls of an aim; ``pulls`` and ``undone_by`` say which levers those may be. Revert
-    is right after a fault that was only half injected, and when it is done twice.
-    ``effect`` must be seen of every target soon after the injection; ``toll``, where there is one, at some time before it
-    is undone: that the member met the limit, or that one packet of a hundred was lost. ``proof.py`` collects both.
-    ``toll_may_be_missed``: nothing counts the toll, so the member may have paid it unseen.
-    ``asks_member``: the effect is seen only in the member's answers, which another fault may suppress.
-    ``check`` refuses (ValueError) parameters that do not go together, whatever the mesh is.
-    ``momentary`` faults are over once injected (a restart): holding them means nothing. ``by_identity``: the effect is that
-    another process is there, which only an environment that tells processes apart can see.
-    ``in_turn``: the targets are hit one after another, each one undone before the next.
-    ``silences``: its members are down or frozen while it is held. Then their silence is a fact, and no second fault of the kind
-    may hold the same member; what does not silence a member may be laid over anything.
-    ``instead``: by parameter, what the fault is where that one is given, as with a single process of a member.
-    ``may_end``: others may be laid over it, and its members may fall silent or die of it all the same.
-    ``strains``: it makes a member slow more often than it ends it, so a timeout does not show that the member is gone.
-    ``only_members``: why it cannot hit a dependency of the mesh; empty where it can.
+    ``inject`` and ``revert`` return the action calls for an aim. ``pulls`` and ``undone_by`` declare which actions those may
+    be. A revert must also work after a partial injection, and when it is repeated.
+
+    * ``effect`` must be observed on every target soon after the injection.
+    * ``toll``, if set, is the fault's impact, such as a reached limit or a lost packet. It must be observed at some time before
+      the revert. ``InjectionProof`` collects both.
+    * ``toll_may_be_missed``: nothing counts the impact, so it may have occurred unobserved.
+    * ``asks_member``: the effect is visible only in the member's responses, which another fault may suppress.
+    * ``check`` raises ValueError for parameters that are incompatible in any environment.
+    * ``momentary``: the fault is over once injected, like a restart, so a hold has no meaning.
+    * ``by_identity``: the effect is a new process, which only an environment that identifies processes can observe.
+    * ``in_turn``: the targets are affected one at a time, and each is reverted before the next.
+    * ``silences``: the targets are down or frozen during the fault, so they are expected not to respond. Two such faults cannot
+      share a member. A fault that does not silence its targets may be combined with any other.
+    * ``instead``: the fault to use in place of this one if a given parameter is set, such as for a single process.
+    * ``may_end``: the fault may be combined with others, but may still crash its targets or make them unresponsive.
+    * ``strains``: the fault slows a member more often than it crashes it, so a timeout does not show that the member is down.
+    * ``only_members``: the reason why the fault cannot target a dependency. Empty if it can.
     """
 
     kind: str
@@ -146,23 +160,26 @@ class Fault:
 
     @property
     def levers(self) -> frozenset[LeverName]:
-        """The levers an environment must have for this fault and for its undo."""
+        """The actions that an environment must support to inject and revert this fault."""
         return frozenset((*self.pulls, *self.undone_by))
 
     def given(self, parameters: Mapping[str, ParameterValue]) -> Fault:
-        """What it is with these parameters."""
+        """Return the variant of this fault that the parameters select, or the fault itself."""
         return next((other for name, other in self.instead if name in parameters), self)
 
     @property
     def excuses(self) -> bool:
-        """Whether a member that it holds may be silent or gone without anybody else's doing."""
+        """Whether this fault alone can explain why a target is down or unresponsive."""
         return self.silences or self.may_end
 
     def excludes(self, other: Fault) -> bool:
-        """Whether one member cannot be held by both: it can only be taken away once, and shows one certificate."""
+        """Return whether the two faults cannot be active on one member at the same time.
+
+        A member can be taken down only once, and can present only one certificate.
+        """
         return (self.silences and other.silences) or "replace-certificate" in {*self.pulls} & {*other.pulls}
 
     def completed(self, given: Mapping[str, ParameterValue]) -> dict[str, ParameterValue]:
-        """The parameters with the defaults of those that are not given."""
+        """Return the given parameters, with defaults added for the missing ones."""
         usual = {one.name: one.default for one in self.parameters if one.default is not None}
         return {**usual, **given}

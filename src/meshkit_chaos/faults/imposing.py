@@ -1,4 +1,4 @@
-"""How a fault puts its targets under a condition, takes it back, and sees that it is in force."""
+"""Builders for the inject, revert and effect functions of faults that apply a condition, such as a limit."""
 
 from __future__ import annotations
 
@@ -9,13 +9,17 @@ from meshkit_chaos.faults.fault import Aim, Calls, Effect, States
 from meshkit_chaos.faults.levers import Impose, LeverCall, Lift, Start
 
 Lack = Callable[[Aim, Reading], str | None]
-"""What is missing of what was measured of a condition; None where it bit."""
+"""Checks a condition's measurements. Returns None if the fault took effect, or else what is missing."""
 
 
 def imposing(condition: Callable[[Aim], Condition]) -> Calls:
-    """The same condition on every target, in a layer named after the injection."""
+    """Return a fault's ``inject`` function, which applies one condition to every target.
+
+    The condition's layer is named after the injection.
+    """
 
     def calls(aim: Aim) -> tuple[LeverCall, ...]:
+        """Return the calls that apply the condition to each target."""
         what = condition(aim)
         return tuple(Impose(member=member, condition=what, layer=aim.node, lasting=aim.lasting) for member in aim.targets)
 
@@ -23,9 +27,13 @@ def imposing(condition: Callable[[Aim], Condition]) -> Calls:
 
 
 def lifting(name: ConditionName, *, may_end_it: bool = False) -> Calls:
-    """Take it back. ``may_end_it``: a member may die of it, and is then started again."""
+    """Return a fault's ``revert`` function, which removes the named condition from every target.
+
+    With ``restart``, each target is also started, because the condition may have crashed it.
+    """
 
     def calls(aim: Aim) -> tuple[LeverCall, ...]:
+        """Return the calls that remove the condition from each target."""
         lifts = {member: Lift(member=member, condition=name, layer=aim.node) for member in aim.targets}
         return tuple(call for member, lift in lifts.items() for call in ((lift, Start(member)) if may_end_it else (lift,)))
 
@@ -33,16 +41,18 @@ def lifting(name: ConditionName, *, may_end_it: bool = False) -> Calls:
 
 
 def imposed(name: ConditionName, lack: Lack = lambda _aim, _reading: None, *, unless_dead: bool = True) -> Effect:
-    """An effect that is seen once the condition is in force, and nothing is missing of what was measured of it.
+    """Return a fault's effect function, which requires that the condition is active and its measurements pass ``check``.
 
-    ``unless_dead``: a member that died under the condition needs no measurement. False if the figures outlive the member.
+    With ``unless_dead``, a member that died under the condition needs no measurement. Pass False if the measurements outlive
+    the member.
     """
 
     def effect(aim: Aim, member: str, before: States, after: States) -> str | None:
+        """Return None if the condition took effect on the member, or else the reason why not."""
         reading = after[member].conditions.get(aim.node)
         if reading is None or reading.lever != name:
             return f"{name} is not active on the member" if after[member].up else "the member is down"
-        if not after[member].up and (unless_dead or not reading.figures):  # it may have died of it
+        if not after[member].up and (unless_dead or not reading.figures):  # the condition may have crashed it
             return None if before[member].up else "the member was already down"
         return lack(aim, reading)
 

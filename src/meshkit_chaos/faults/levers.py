@@ -1,4 +1,7 @@
-"""Levers: the few things an environment can do to a member, as typed values. Every lever call is idempotent."""
+"""The actions (levers) that an environment can run on a member, as typed values, and a member's observed state.
+
+Every action is idempotent.
+"""
 
 from __future__ import annotations
 
@@ -132,18 +135,18 @@ _NAMES: Final[dict[type[LeverCall], LeverName]] = {
 
 
 def lever_name(call: LeverCall) -> LeverName:
-    """The name under which environments and faults know the lever: each condition is imposed by one of its own."""
+    """Return the name of the action in a call. A call that applies a condition has the condition's name."""
     return condition_name(call.condition) if isinstance(call, Impose) else _NAMES[type(call)]
 
 
 LEVER_NAMES: Final[tuple[LeverName, ...]] = (*_NAMES.values(), *CONDITION_NAMES)
-"""All levers that there are."""
+"""The names of all actions."""
 FIRST_LEVERS: Final = tuple(name for name in _NAMES.values() if name != "lift")
-"""Without conditions."""
+"""The names of the actions that neither apply nor remove a condition."""
 
 
 Membership = Literal["", "in", "out", "unknown"]
-"""Whether a member is in the list that the mesh keeps of its members; empty where the environment does not ask for it."""
+"""Whether a member is in the cluster's own member list. Empty if the environment does not query that list."""
 
 
 class MemberState(Struct, frozen=True, kw_only=True):

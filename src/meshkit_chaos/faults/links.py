@@ -1,6 +1,6 @@
-"""What the packets from one member to another suffer, as a value, and what can be counted of it.
+"""Link policies, which describe what happens to packets from one member to another, and their packet counts.
 
-Takes quantities with units; refuses what no link can do (a negative rate, bursts too short for their share of loss).
+Impossible policies are rejected, such as a negative rate, or bursts that are too short for the share of lost packets.
 """
 
 from __future__ import annotations
@@ -12,11 +12,11 @@ from msgspec import Struct
 from meshkit_chaos.slo.quantities import Duration, Ratio
 
 SWITCH: Final = "network-switch"
-"""Under this name the process that a network of members hangs on is seen among them."""
+"""The name under which the process that runs the members' virtual network appears among the member states."""
 Distribution = Literal["uniform", "normal", "pareto"]
-"""Of the delay around its mean: evenly within the jitter, or with the jitter as standard deviation."""
+"""How the delay varies around its mean: uniformly within the jitter, or with the jitter as the standard deviation."""
 Packets = Literal["all", "udp", "tcp", "dns", "port"]
-"""``dns``: UDP and TCP to or from port 53; ``port``: to or from a port that the environment names."""
+"""The packets that a policy affects. ``dns`` is UDP and TCP on port 53, and ``port`` is a named port of the environment."""
 
 
 class LinkPolicy(Struct, frozen=True, kw_only=True):
@@ -47,6 +47,7 @@ class LinkPolicy(Struct, frozen=True, kw_only=True):
     in_order: bool = False
 
     def __post_init__(self) -> None:
+        """Raise ValueError if the settings are impossible or inconsistent."""
         if min(self.delay.ns, self.jitter.ns) < 0:
             raise ValueError(f"the delay is {self.delay} with a jitter of {self.jitter}; neither may be negative")
         if self.rate < 0:
@@ -67,7 +68,7 @@ class LinkPolicy(Struct, frozen=True, kw_only=True):
 
 
 def beyond_netem(policy: LinkPolicy) -> str:
-    """What of a policy the kernel's netem is not asked for here; empty where it can do it all."""
+    """Return a message if a link policy uses a feature that is not supported with netem, otherwise ""."""
     if policy.loss_burst != 1:
         return "loss in bursts is not supported with netem"
     if policy.jitter.ns and policy.distribution != "uniform":

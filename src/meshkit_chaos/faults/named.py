@@ -1,4 +1,4 @@
-"""Faults that only the operator knows how to do: a lever of the environment's document is pulled by its name."""
+"""Faults that run a custom action, which the user defines under ``named_levers`` in the environment file."""
 
 from __future__ import annotations
 
@@ -17,11 +17,13 @@ _WHICH: Final = (
 
 
 def _undone(aim: Aim) -> tuple[LeverCall, ...]:
+    """Return the calls that undo the custom action on each target."""
     name = aim.text("name")
     return tuple(Lift(member=member, condition="named-lever", layer=aim.node, named=name) for member in aim.targets)
 
 
 def _unanswered(_aim: Aim, reading: Reading) -> str | None:
+    """Return a message if the custom action's check got no response, otherwise None."""
     return "the action's check got no response" if Figure.UNOBSERVABLE in reading.measured else None
 
 

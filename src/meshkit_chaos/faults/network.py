@@ -1,7 +1,7 @@
-"""Faults of the network: what a member's packets suffer on their way to others, and theirs on the way to it.
+"""Network faults, which affect the packets that a member sends or receives.
 
-Each is one layer on the links of its targets, named after the injection: several lie over each other, and each is lifted alone.
-That it bit is not believed of the lever: the layer is in force, and packets were counted that suffered it.
+Each fault is one layer on its targets' links, named after the injection. Layers can overlap, and each is removed independently.
+A fault counts as having taken effect only if its layer is active and affected packets were counted.
 """
 
 from __future__ import annotations
@@ -19,21 +19,24 @@ from meshkit_chaos.faults.parameters import Parameter
 from meshkit_chaos.faults.which_links import ALL_LINKS, LINKS, OUT_WAY, PEERS, WAY, Links, links_across, links_of_targets
 
 Lack = Callable[[PacketCounts], str | None]
-"""What is missing of the packets that should have suffered; None where some did."""
+"""Checks packet counts. Returns None if packets were affected, or else what is missing."""
 
 
 def _share(name: str, doc: str) -> Parameter:
+    """Define a fault parameter for a share of packets."""
     return Parameter(name=name, type="ratio", doc=doc, minimum=0.0001, maximum=1)
 
 
 def _delay(doc: str, *, default: str | None = None) -> Parameter:
+    """Define the ``delay`` parameter of a network fault."""
     return Parameter(name="delay", type="duration", doc=doc, default=default, minimum=0.001, maximum=60)
 
 
 def shape(links: Callable[[Aim], Links], policy: Callable[[Aim], LinkPolicy]) -> Calls:
-    """One layer on each of the links, named after the injection."""
+    """Return a network fault's ``inject`` function, which applies the policy to each link as one layer."""
 
     def calls(aim: Aim) -> tuple[LeverCall, ...]:
+        """Return one ``Shape`` call for each sender of the affected links."""
         suffers = policy(aim)
         return tuple(
             Shape(
@@ -51,17 +54,20 @@ def shape(links: Callable[[Aim], Links], policy: Callable[[Aim], LinkPolicy]) ->
 
 
 def _seed(aim: Aim, sender: str) -> int:
+    """Return a reproducible random seed for one sender in one injection."""
     return int.from_bytes(hashlib.sha256(f"{aim.seed}/{aim.node}/{sender}".encode()).digest()[:4], "big")
 
 
 def unshape(links: Callable[[Aim], Links]) -> Calls:
+    """Return a network fault's ``revert`` function, which removes its layer from each link."""
     return lambda aim: tuple(Unshape(member=sender, layer=aim.node) for sender, receivers in links(aim) if receivers)
 
 
 def counted(links: Callable[[Aim], Links], lack: Lack) -> Effect:
-    """An effect that is seen once the layer is in force on every link of the target and packets there suffered it."""
+    """Return an effect function that requires the layer on all of a target's links, and packet counts that pass ``check``."""
 
     def effect(aim: Aim, member: str, before: States, after: States) -> str | None:
+        """Return None if the network fault took effect on the member, or else the reason why not."""
         del before
         if SWITCH in after and not after[SWITCH].up:
             return f"{SWITCH} has crashed, so the members' network and all network faults on it are gone"
@@ -81,6 +87,7 @@ def counted(links: Callable[[Aim], Links], lack: Lack) -> Effect:
 
 def _sum(counts: list[PacketCounts]) -> PacketCounts:
     def total(name: str) -> int | None:
+        """Return the sum of one counter, or None if any link does not report it."""
         numbers = [getattr(one, name) for one in counts]
         return None if any(number is None for number in numbers) else sum(numbers)
 
@@ -92,6 +99,7 @@ def _sum(counts: list[PacketCounts]) -> PacketCounts:
 
 
 def _met(counts: PacketCounts) -> str | None:
+    """Return a message if no packet matched the fault's rules, otherwise None."""
     return (
         None
         if counts.seen
@@ -100,9 +108,14 @@ def _met(counts: PacketCounts) -> str | None:
 
 
 def suffered(name: str, done: str) -> Lack:
-    """At least one packet suffered so; where nobody can tell (None), that packets met the layer must do."""
+    """Return a check that the named packet counter is above zero.
+
+    If the environment cannot measure that counter, it is enough that packets matched the fault. ``verb`` is used in the
+    message.
+    """
 
     def lack(counts: PacketCounts) -> str | None:
+        """Return a message if no packet was affected, otherwise None."""
         number = getattr(counts, name)
         if nothing := _met(counts):
             return nothing
@@ -112,6 +125,7 @@ def suffered(name: str, done: str) -> Lack:
 
 
 def _slowed_by_rate(counts: PacketCounts) -> str | None:
+    """Return a message if the bandwidth limit neither delayed nor dropped any packet, otherwise None."""
     if nothing := _met(counts):
         return nothing
     waited = counts.delayed is None or counts.delayed > 0 or counts.dropped > 0
@@ -119,6 +133,7 @@ def _slowed_by_rate(counts: PacketCounts) -> str | None:
 
 
 def _always(policy: LinkPolicy) -> Callable[[Aim], LinkPolicy]:
+    """Return a function that gives the same link policy for every injection."""
     return lambda _: policy
 
 
@@ -136,6 +151,7 @@ def _late(aim: Aim) -> LinkPolicy:
 
 
 def _distribution(aim: Aim) -> Distribution:
+    """Return the ``distribution`` parameter of a latency fault."""
     return cast("Distribution", aim.text("distribution"))  # one of the parameter's choices
 
 
@@ -150,7 +166,11 @@ def _fault(
     over_time: tuple[Lack, str],
     links: Callable[[Aim], Links] = links_of_targets,
 ) -> Fault:
-    """All kinds of the network are made alike. ``at_once``: the effect to be seen soon; ``over_time``: before it is undone."""
+    """Define a network fault from its link policy and the links that it affects.
+
+    ``effect`` must be observed soon after the injection, and ``toll`` at some time before the revert. Each is a check with its
+    description.
+    """
     return Fault(
         kind=kind,
         summary=summary,
@@ -176,7 +196,7 @@ def _overtaking(aim: Aim) -> LinkPolicy:
 
 
 _IN_FORCE: Final = (lambda _: None, "its network rules are in place on the member's links")
-"""Members that say little meet it later: what their packets suffered is asked before it is undone."""
+"""An effect that needs no packets, because a quiet member may send them late. Packets are counted before the revert."""
 
 
 PARTITION: Final = _fault(

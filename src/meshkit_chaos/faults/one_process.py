@@ -1,6 +1,6 @@
-"""Faults of one process of a member, beside those of the whole member: what runs there under a keeper dies, ends or freezes.
+"""Faults that kill, stop or pause a single process of a member, such as a server under a supervisor.
 
-Where ``process`` or ``arguments`` is given, ``kill``, ``stop`` and ``pause`` are what stands here.
+These replace the faults ``kill``, ``stop`` and ``pause`` if ``process`` or ``arguments`` is set.
 """
 
 from __future__ import annotations
@@ -31,13 +31,17 @@ WHICH_PROCESS: Final = (
 
 
 def _still_run(aim: Aim, reading: Reading) -> str | None:
+    """Return a message if any targeted process is still running, otherwise None."""
     del aim
     running = reading.measured.get(Figure.PROCESSES_STILL_RUNNING, 0.0)
     return f"{running:g} of the targeted processes are still running" if running else None
 
 
 def _hit(act: Act, *, effect_doc: str) -> Fault:
+    """Define the fault that kills, stops or pauses one process of a member."""
+
     def condition(aim: Aim) -> ProcessHit:
+        """Build the process action that an injection's parameters describe."""
         program, arguments = (str(aim.parameters.get(name, "")) for name in ("process", "arguments"))
         return ProcessHit(act=act, program=program, arguments=arguments)
 
@@ -56,6 +60,6 @@ def _hit(act: Act, *, effect_doc: str) -> Fault:
 
 
 def instead_of(act: Act, *, effect_doc: str) -> tuple[tuple[str, Fault], ...]:
-    """By parameter, what the fault of the whole member is where that one is given."""
+    """Return the value for ``Fault.instead``: each process-selecting parameter, paired with the single-process fault."""
     hit = _hit(act, effect_doc=effect_doc)
     return tuple((one.name, hit) for one in WHICH_PROCESS)

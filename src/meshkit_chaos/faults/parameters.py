@@ -1,7 +1,7 @@
-"""A fault's parameters: their kinds, units and limits, and the one place where a written value is read.
+"""Fault parameters: their types, units and limits, and the parsing of their values.
 
-Takes a value as a document has it (``100ms``, ``5%``, ``10mbit``, a number, a word); gives a number in the parameter's own
-unit, or refuses (ValueError) with what was expected. Used by lint, by the faults themselves, and by ramps.
+A value as written in YAML (``100ms``, ``5%``, ``10mbit``, a number or a word) is converted to a number in the parameter's unit.
+An invalid value raises ValueError with the expected form. Lint, the faults and ramps all use this module.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ _WRITTEN: Final = {
 
 
 def parse_rate(text: str) -> int:
-    """Read ``512kbit``, ``10mbit``, ``1gbit`` as bits a second. Raises ValueError."""
+    """Parse a rate such as ``512kbit``, ``10mbit`` or ``1gbit`` to bits per second. Raises ValueError."""
     found = _RATE.fullmatch(text)
     if found is None:
         raise ValueError(f"{text!r} is not a rate; expected bits per second, such as 512kbit, 10mbit or 1gbit")
@@ -48,7 +48,7 @@ def parse_rate(text: str) -> int:
 
 
 def rate_text(bits: float) -> str:
-    """Write bits a second in the largest unit that needs no fraction."""
+    """Format bits per second in the largest unit that needs no fraction."""
     whole = round(bits)
     for unit, size in reversed(_RATE_UNITS.items()):
         if whole >= size and whole % size == 0:
@@ -57,7 +57,7 @@ def rate_text(bits: float) -> str:
 
 
 def parse_size(text: str) -> int:
-    """Read ``512kb``, ``64mb``, ``1gb`` as bytes, 1024 of each in the next. Raises ValueError."""
+    """Parse a size such as ``512kb``, ``64mb`` or ``1gb`` to bytes, in multiples of 1024. Raises ValueError."""
     found = _SIZE.fullmatch(text)
     if found is None:
         raise ValueError(f"{text!r} is not a size; expected bytes such as 512kb, 64mb or 1gb")
@@ -65,7 +65,7 @@ def parse_size(text: str) -> int:
 
 
 def size_text(size: float) -> str:
-    """Write bytes in the largest unit that needs no fraction."""
+    """Format a number of bytes in the largest unit that needs no fraction."""
     whole = round(size)
     for unit, factor in reversed(_SIZE_UNITS.items()):
         if whole >= factor and whole % factor == 0:
@@ -74,7 +74,7 @@ def size_text(size: float) -> str:
 
 
 def names_in(text: str) -> tuple[str, ...]:
-    """Read ``node-2, node-3``."""
+    """Split a comma-separated list such as ``node-2, node-3`` into unique names."""
     return tuple(dict.fromkeys(name.strip() for name in text.split(",")))
 
 
@@ -84,7 +84,7 @@ _READ: Final[dict[str, Callable[[str], float]]] = {
     "rate": parse_rate,
     "size": parse_size,
 }
-"""How types with a unit are read."""
+"""The parser for each parameter type that has a unit."""
 
 
 def _is_pattern(text: str) -> bool:
@@ -101,18 +101,20 @@ _WORDS: Final[dict[str, Callable[[str], object]]] = {
     "program": re.compile(r"[^\s/]+").fullmatch,
     "pattern": _is_pattern,
 }
-"""What is a word, and no number: whether a text is one."""
+"""The validator for each parameter type whose values are text and not numbers."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Parameter:
-    """One parameter of a fault.
+    """The definition of one parameter of a fault.
 
-    Its type says how it is written: ``duration`` (``5s``), ``ratio`` (``5%``), ``rate`` (``10mbit``, bits a second), ``size``
-    (``64mb``), ``integer``, ``number``, ``choice`` (one of ``choices``), ``flag`` (``true`` or ``false``), ``port`` and
-    ``lever`` (as the environment names them), ``names`` (of members, clients and roles, with commas), ``program`` (its name),
-    or ``pattern`` (a regular expression). Limits are inclusive, in seconds, 0 to 1, bits a second, or bytes.
-    Without a default it must be given, unless it is ``optional``. ``gentler``: whether less or more of it does less harm.
+    The type determines how values are written: ``duration`` (``5s``), ``ratio`` (``5%``), ``rate`` (``10mbit``, in bits per
+    second), ``size`` (``64mb``), ``integer``, ``number``, ``choice`` (one of ``choices``), ``flag`` (``true`` or ``false``),
+    ``port`` and ``lever`` (names from the environment file), ``names`` (comma-separated members, clients and roles),
+    ``program`` (a program name) or ``pattern`` (a regular expression).
+
+    Limits are inclusive, and are in seconds, a share from 0 to 1, bits per second, or bytes. A parameter without a default is
+    required, unless it is ``optional``. ``gentler`` states whether a smaller or a larger value does less harm.
     """
 
     name: str
@@ -127,11 +129,14 @@ class Parameter:
 
     @property
     def has_degrees(self) -> bool:
-        """Whether there is more and less of it, and something in between."""
+        """Whether the parameter is numeric, so that its values can be ordered and interpolated."""
         return self.type not in {"choice", "flag", *_WORDS}
 
     def number(self, value: ParameterValue) -> float:
-        """The value as one number: seconds, 0 to 1, bits a second, or as it is; of a choice, its place. Raises ValueError."""
+        """Convert a value to a number in the parameter's unit: seconds, a share, bits per second or bytes.
+
+        A choice becomes its index. Raises ValueError for an invalid value.
+        """
         if self.type in _WORDS:
             if not isinstance(value, str) or not _WORDS[self.type](value):
                 raise ValueError(f"expected {_WRITTEN[self.type]}, got {_told(value)}")
@@ -151,7 +156,7 @@ class Parameter:
         return value
 
     def reason_against(self, value: ParameterValue) -> str | None:
-        """Why the value cannot be, in words; None where it can."""
+        """Return the reason why a value is invalid for this parameter, or None if it is valid."""
         try:
             number = self.number(value)
         except ValueError as error:
@@ -163,7 +168,7 @@ class Parameter:
         return None
 
     def written(self, number: float) -> str:
-        """A number in the parameter's unit as a document would have it."""
+        """Format a number in the parameter's unit as it would be written in YAML."""
         match self.type:
             case "duration":
                 return str(Duration.of_seconds(number))
@@ -181,17 +186,17 @@ class Parameter:
                 return f"{number:g}"
 
     def between(self, first: ParameterValue, last: ParameterValue, share: float) -> ParameterValue:
-        """The value so far (0 to 1) on the straight way from one value to another, as a document would have it."""
+        """Interpolate linearly between two values, with ``share`` from 0 to 1, and return the result as written in YAML."""
         number = self.number(first) + (self.number(last) - self.number(first)) * share
         if self.type == "integer":
             return float(round(number))
         if self.type == "duration":
-            number = round(number, 6)  # whole microseconds: what a network can do, and people can read
+            number = round(number, 6)  # microseconds are readable and precise enough for a network
         return number if self.type == "number" else self.written(number)
 
     @property
     def limits(self) -> str:
-        """The limits as people read them; empty where there are none."""
+        """A human-readable description of the allowed values. Empty if there are no limits."""
         if self.choices:
             return ", ".join(self.choices)
         low = self.written(self.minimum) if self.minimum is not None else ""
@@ -206,6 +211,7 @@ def _shown(value: ParameterValue) -> str:
 
 
 def _told(value: ParameterValue) -> str:
+    """Describe a value with its type for an error message, such as "the number 3"."""
     if isinstance(value, bool):
         return f"the boolean {str(value).lower()}"
     return repr(value) if isinstance(value, str) else f"the number {value:g}"

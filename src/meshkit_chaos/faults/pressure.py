@@ -1,4 +1,4 @@
-"""Faults of resources: a member must do with less than it wants, within limits of its own, never the machine's."""
+"""Resource faults, which limit a member's CPU, memory, disk I/O, disk space or file descriptors, never the machine's."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ from meshkit_chaos.faults.parameters import Parameter, size_text
 
 
 def _fewer_files(aim: Aim, reading: Reading) -> str | None:
+    """Return a message if the fault lowered no process's descriptor limit, otherwise None."""
     del aim
     if reading.measured.get(Figure.PROCESSES_LIMITED, 1):
         return None
@@ -23,10 +24,11 @@ def _fewer_files(aim: Aim, reading: Reading) -> str | None:
 
 
 _CLOSED_SINCE: Final = 0.1
-"""Who is refused has as many open as it may, but for those that were closed just now."""
+"""A member at its limit has all its descriptors open, except for a few that it has just closed."""
 
 
 def _out_of_files(aim: Aim, reading: Reading) -> str | None:
+    """Return a message if the member never ran out of file descriptors, otherwise None."""
     at_most, is_open = reading.measured[Figure.OPEN_FILES_LIMIT], reading.measured[Figure.OPEN_FILES]
     left = aim.integer("left")
     if reading.measured[Figure.REJECTED_CALLS] or (left and at_most - is_open <= left * _CLOSED_SINCE):
@@ -68,10 +70,11 @@ DESCRIPTORS: Final = Fault(
 
 
 _SLACK_S: Final = 0.2
-"""A quota is given anew every 100 ms: at both ends of what was measured, one may have been used up that belongs outside."""
+"""The CPU quota is renewed every 100 ms, so each end of a measurement may include a quota from outside it."""
 
 
 def _limited(aim: Aim, reading: Reading) -> str | None:
+    """Return a message unless the requested CPU limit applies to all the member's processes, otherwise None."""
     at_most, outside = reading.measured[Figure.CPU_SHARE_LIMIT], reading.measured[Figure.PROCESSES_OUTSIDE]
     if at_most > aim.ratio("share").value + 0.001:
         return f"the member may still use {at_most:.0%} of a CPU"
@@ -79,6 +82,7 @@ def _limited(aim: Aim, reading: Reading) -> str | None:
 
 
 def _starved(aim: Aim, reading: Reading) -> str | None:
+    """Return None if the member was throttled and stayed within its CPU share, or else the reason why not."""
     if reading.unmeasured:
         return NOT_MEASURED + reading.unmeasured
     got, seconds, share = reading.measured[Figure.CPU_SHARE], reading.measured[Figure.SECONDS], aim.ratio("share").value
@@ -117,10 +121,11 @@ CPU_PRESSURE: Final = Fault(
 )
 
 _BLOCK: Final = 4096
-"""A file system gives room in blocks, and keeps a few for itself."""
+"""A file system allocates space in blocks, and reserves a few for itself."""
 
 
 def _filled(aim: Aim, reading: Reading) -> str | None:
+    """Return None if the fault reduced the disk's free space to the requested amount, or else the reason why not."""
     left, wanted = reading.measured[Figure.FREE_BYTES_AT_INJECTION], aim.size("left")
     if not reading.measured.get(Figure.DISK_FILLED, 1):
         return f"the member's disk already had only {size_text(left)} free, so the fault took no space away; lower `left`"
@@ -130,6 +135,7 @@ def _filled(aim: Aim, reading: Reading) -> str | None:
 
 
 def _out_of_space(aim: Aim, reading: Reading) -> str | None:
+    """Return a message if the member never ran out of disk space, otherwise None."""
     del aim
     then, now = reading.measured[Figure.FREE_BYTES_AT_INJECTION], reading.measured[Figure.FREE_BYTES]
     if reading.measured[Figure.REJECTED_CALLS] or (then and now <= min(8 * _BLOCK, then / 8)):
@@ -171,12 +177,14 @@ DISK_FULL: Final = Fault(
 
 
 def _within_memory(aim: Aim, reading: Reading) -> str | None:
+    """Return a message if any of the member's processes is outside the memory limit, otherwise None."""
     del aim
     outside = reading.measured[Figure.PROCESSES_OUTSIDE]
     return f"{outside:g} of the member's processes are not limited" if outside else None
 
 
 def _short_of_memory(aim: Aim, reading: Reading) -> str | None:
+    """Return None if the member reached its memory limit, or else the reason why that is not proved."""
     del aim
     if reading.measured[Figure.LIMIT_HITS]:
         return None
@@ -231,12 +239,13 @@ MEMORY_PRESSURE: Final = Fault(
 
 
 def one_of(aim: Aim, *names: str) -> None:
-    """Raises ValueError unless one of the parameters is given, and no other."""
+    """Raise ValueError unless exactly one of the named parameters is set."""
     if len([name for name in names if name in aim.parameters]) != 1:
         raise ValueError(f"set either {' or '.join(names)} under `with`")
 
 
 def _slowed(aim: Aim, reading: Reading) -> str | None:
+    """Return None if the requested disk I/O limit applies to all the member's processes, or else the reason why not."""
     if outside := reading.measured[Figure.PROCESSES_OUTSIDE]:
         return f"{outside:g} of the member's processes are not limited"
     for name, wanted in _io(aim).items():
@@ -247,12 +256,15 @@ def _slowed(aim: Aim, reading: Reading) -> str | None:
 
 _IO_LIMITS: Final = {Figure.BYTES_PER_SECOND: Figure.BYTES_LIMIT, Figure.OPERATIONS_PER_SECOND: Figure.OPERATIONS_LIMIT}
 _BURST: Final = {Figure.BYTES_PER_SECOND: 2.0**21, Figure.OPERATIONS_PER_SECOND: 4.0}
-"""What may be under way when a limit comes, or is let through at once."""
+"""The I/O that may be in flight when a limit is applied, or that passes in one burst."""
 _SATURATED: Final = 0.9
 
 
 def _waited(aim: Aim, reading: Reading) -> str | None:
-    """The kernel does not count throttled requests: a thread must be seen waiting, or the limit be used up for a while."""
+    """Return None if the member's disk I/O was throttled and stayed within the limit, or else the reason why not.
+
+    The kernel does not count throttled requests, so a thread must be seen waiting, or the limit must be saturated for a while.
+    """
     figures, wanted = reading.measured, _io(aim)
     seconds = figures[Figure.SECONDS]
     for name, most in wanted.items():
@@ -267,7 +279,7 @@ def _waited(aim: Aim, reading: Reading) -> str | None:
 
 
 def _io(aim: Aim) -> dict[Figure, int]:
-    """What is limited, by the name of its figure."""
+    """Return the limits per second that an injection sets, under the keys ``bytes`` and ``operations``."""
     found = {Figure.BYTES_PER_SECOND: aim.size("rate")} if "rate" in aim.parameters else {}
     return {**found, **({Figure.OPERATIONS_PER_SECOND: aim.integer("operations")} if "operations" in aim.parameters else {})}
 

@@ -1,4 +1,4 @@
-"""Faults of a member's process: it dies, freezes, ends as it should, or is replaced."""
+"""Faults that kill, stop, pause, restart or replace a member's process."""
 
 from __future__ import annotations
 
@@ -12,14 +12,15 @@ from meshkit_chaos.faults.parameters import Parameter
 
 
 def each(*levers: Callable[[str], LeverCall]) -> Calls:
-    """The same lever calls for every target, one target after the other."""
+    """Return a function that builds the same action calls for every target, one target after another."""
     return lambda aim: tuple(lever(member) for member in aim.targets for lever in levers)
 
 
 def of_member(compare: Callable[[MemberState, MemberState], str | None]) -> Effect:
-    """An effect that asks nothing but how the member was and how it is."""
+    """Return an effect function that only compares a member's state before and after the injection."""
 
     def effect(aim: Aim, member: str, before: States, after: States) -> str | None:
+        """Return None if the fault took effect on the member, or else the reason why not."""
         del aim
         return compare(before[member], after[member])
 
@@ -27,6 +28,7 @@ def of_member(compare: Callable[[MemberState, MemberState], str | None]) -> Effe
 
 
 def _went_down(before: MemberState, after: MemberState) -> str | None:
+    """Return None if the member was up before the injection and is down now, or else what was seen."""
     if not before.up:
         return "the member was already down before the injection"
     if after.up and not after.identity:
@@ -39,6 +41,7 @@ def _went_down(before: MemberState, after: MemberState) -> str | None:
 
 
 def _froze(before: MemberState, after: MemberState) -> str | None:
+    """Return None if the injection paused the member, or else what was seen."""
     if before.paused:
         return "the member was already paused before the injection"
     if not after.up:
@@ -47,12 +50,14 @@ def _froze(before: MemberState, after: MemberState) -> str | None:
 
 
 def _was_replaced(before: MemberState, after: MemberState) -> str | None:
+    """Return None if the member is up with a new process, or else what was seen."""
     if not after.up:
         return "the member did not come back"
     return "the same process is still running" if after.identity == before.identity else None
 
 
 def _left(before: MemberState, after: MemberState) -> str | None:
+    """Return None if the member has left the cluster's member list and is down, or else what was seen."""
     if before.membership != "in":
         return "the member was not in the cluster's member list before the injection"
     if after.membership == "unknown":
@@ -85,7 +90,7 @@ DRAIN: Final = Parameter(
 
 
 def _whole_or_part(aim: Aim) -> None:
-    """Only a whole member can drain."""
+    """Raise ValueError if ``drain`` is combined with a single process, because only a whole member can drain."""
     if "drain" in aim.parameters and aim.parameters.keys() & {one.name for one in WHICH_PROCESS}:
         raise ValueError("a single process of a member cannot be drained; remove `drain`, or stop the whole member")
 

@@ -1,10 +1,10 @@
-"""The proof that an injection took effect on its members, collected over all observations while it is held. Pure.
+"""Evidence that an injection took effect on its targets, collected from all observations while it is active.
 
-These rules hold for every fault on every kind of environment:
+These rules apply to every fault in every kind of environment:
 
-* The fault's ``effect`` must be seen on the member, and must last until the revert.
-* Its ``toll`` (the member met the limit, read the clock, lost a packet) must be seen once. It then stays proved, although a
-  ramp, a restart or another fault may reset the counters that showed it.
+* The fault's ``effect`` must be observed on the member, and must last until the revert.
+* Its ``toll``, or impact (the member reached the limit, read the clock or lost a packet), must be observed once. It then stays
+  proved, even if a ramp, a restart or another fault resets the counters that showed it.
 * While another fault hides the effect, an observation is evidence neither for nor against it.
 """
 
@@ -20,16 +20,17 @@ from meshkit_chaos.faults.figures import Figure
 from meshkit_chaos.faults.levers import Impose, Shape
 
 _FAIR_TIME_NS: Final = 10**9
-"""A limit that was the strictest one for this long must have been met itself. Otherwise meeting a stricter one counts."""
+"""A limit that was the strictest for this long must itself be reached. Otherwise, reaching a stricter limit counts."""
 _NOT_OBSERVED: Final = "the member could not be observed"
 
 
 @dataclass(slots=True, kw_only=True)
 class MemberProof:
-    """What is known about one target.
+    """The evidence so far that an injection took effect on one target.
 
-    ``confirmed``: the effect was seen. ``hidden``: the latest observation could not show it. ``no_effect``: what was seen
-    instead of the effect, or empty. ``no_toll``: why the toll is not proved yet, or empty.
+    ``confirmed`` means that the effect was observed, and ``hidden`` that the latest observation could not show it.
+    ``no_effect`` is what was observed instead of the effect, and ``no_toll`` is why the impact is not proved yet. Each is empty
+    once there is proof.
     """
 
     confirmed: bool = False
@@ -42,18 +43,21 @@ class MemberProof:
 
     @property
     def lost(self) -> bool:
-        """Whether the effect was there and has ended."""
+        """Whether the effect was observed and has since ended."""
         return self.confirmed and bool(self.no_effect)
 
     @property
     def missing(self) -> str:
-        """Why the injection is not proved on this member; empty if it is."""
+        """The reason why the injection is not proved on this member. Empty if it is proved."""
         masked = self.met_stricter_limit and self.strictest_for_ns < _FAIR_TIME_NS
         return self.no_effect or ("" if masked else self.no_toll)
 
 
 class InjectionProof:
-    """The evidence for one injection. ``tolls`` is False if the environment cannot count the packets of link faults."""
+    """Collects the evidence that one injection took effect on its targets.
+
+    ``tolls`` is False if the environment cannot count the packets of network faults.
+    """
 
     def __init__(self, fault: Fault, aim: Aim, before: States, *, tolls: bool = True) -> None:
         self.fault, self.aim = fault, aim
@@ -62,13 +66,16 @@ class InjectionProof:
         self._before = dict(before)
 
     def adjust(self, aim: Aim) -> None:
-        """Change the parameters for a ramp step. The new effect must be confirmed; a toll that was proved stays proved."""
+        """Change the parameters for a ramp step. The new effect must be confirmed, but a proved impact stays proved."""
         self.aim = aim
         for known in self.members.values():
             known.confirmed, known.no_effect = False, _NOT_OBSERVED
 
     def observe(self, seen: States, *, now: int, others: Sequence[InjectionProof] = (), changing: Collection[str] = ()) -> None:
-        """Add an observation. ``others``: the other injections in force. ``changing``: members that a lever was acting on."""
+        """Update the evidence with one observation of the members' states.
+
+        ``others`` are the other active injections. ``changing`` are the members on which an action was in progress.
+        """
         for member, known in self.members.items():
             if self.fault.momentary and known.confirmed:
                 continue
@@ -83,6 +90,7 @@ class InjectionProof:
                 self._observe_toll(member, seen, overlapping, now)
 
     def _observe_effect(self, member: str, seen: States, overlapping: Sequence[InjectionProof]) -> None:
+        """Update whether the fault's effect on a member is confirmed, missing or hidden by another fault."""
         known, state = self.members[member], seen[member]
         no_effect = self.fault.effect(self.aim, member, self._before, seen) or ""
         if self.fault.by_identity and not state.up and any(other.fault.may_end for other in overlapping):
@@ -93,15 +101,17 @@ class InjectionProof:
         known.hidden = unobservable or hiding is not None
         if not known.hidden:
             if not no_effect and state.up and not self._before[member].up:
-                self._before[member] = state  # it was started under the fault, and may die of it from now on
+                self._before[member] = state  # it started under the fault, which may now crash it
             known.confirmed, known.no_effect = known.confirmed or not no_effect, no_effect
         elif not known.confirmed:
             known.no_effect = no_effect if hiding is None else f"{no_effect}, while {hiding.name} was active on it"
 
     def _hidden_by(self, other: Fault) -> bool:
+        """Return whether another fault on the same member can hide this fault's effect."""
         return not self.fault.silences and (other.silences or (other.may_end and self.fault.asks_member))
 
     def _observe_toll(self, member: str, seen: States, overlapping: Sequence[InjectionProof], now: int) -> None:
+        """Update whether the fault's impact on a member is proved, allowing for stricter overlapping faults."""
         assert self.toll is not None
         known, condition = self.members[member], self.condition
         if condition is not None and (silencing := next((one for one in overlapping if one.fault.silences), None)):
@@ -122,20 +132,23 @@ class InjectionProof:
         known.strictest_at, known.no_toll = now, no_toll
 
     def cuts_links_of(self, other: InjectionProof) -> bool:
-        """Whether this injection drops exactly the kind of packets that the other applies to, on all the other's links."""
+        """Return whether this injection drops exactly the kind of packets that the other affects, on all the other's links."""
         cuts = [call for call in self.fault.inject(self.aim) if isinstance(call, Shape) and call.policy.cut]
         shapes = [call for call in other.fault.inject(other.aim) if isinstance(call, Shape)]
         return bool(shapes) and all(any(_covers(cut, shape) for cut in cuts) for shape in shapes)
 
     @property
     def condition(self) -> Condition | None:
+        """The condition that this injection applies, such as a CPU limit, or None if it applies none."""
         return next((call.condition for call in self.fault.inject(self.aim) if isinstance(call, Impose)), None)
 
     @property
     def name(self) -> str:
+        """The fault's kind and the injection's name, for messages."""
         return f"{self.fault.kind} ({self.aim.node})"
 
 
 def _covers(cut: Shape, shape: Shape) -> bool:
+    """Return whether ``cut`` drops the same kind of packets that ``shape`` affects, on all the links of ``shape``."""
     same_packets = (cut.policy.only, cut.policy.port) == (shape.policy.only, shape.policy.port)
     return same_packets and cut.member == shape.member and set(cut.towards) >= set(shape.towards)

@@ -1,6 +1,6 @@
-"""What somebody meant who wrote a parameter's value in another way: ``4MB``, ``1 hour``, ``0.5``. Pure.
+"""Suggests the correct spelling for a parameter value such as ``4MB``, ``1 hour`` or ``0.5``.
 
-Only a value that the parameter takes is ever proposed.
+Only values that the parameter accepts are suggested.
 """
 
 from __future__ import annotations
@@ -23,11 +23,11 @@ _TIMES: Final = {
 }
 _FLAGS: Final = {"true": ("yes", "on", "1"), "false": ("no", "off", "0")}
 _USUAL: Final = {"duration": "s", "ratio": "%", "size": "mb", "rate": "mbit"}
-"""The unit of a number that has none."""
+"""The unit to assume for a number without one."""
 
 
 def meant(parameter: Parameter, value: ParameterValue) -> str:
-    """As the parameter takes it; empty where nobody can tell."""
+    """Return the valid spelling that the user probably meant by a parameter value, or "" if that is unclear."""
 
     def is_taken(proposal: str) -> bool:
         return parameter.reason_against(proposal == "true" if parameter.type == "flag" else proposal) is None
@@ -36,6 +36,7 @@ def meant(parameter: Parameter, value: ParameterValue) -> str:
 
 
 def _proposals(parameter: Parameter, value: ParameterValue) -> Iterator[str]:
+    """Yield possible corrections of a parameter value, without checking that they are valid."""
     if parameter.type == "choice":
         yield from difflib.get_close_matches(str(value), parameter.choices, n=1)
     if parameter.type == "flag":
@@ -55,16 +56,18 @@ def _proposals(parameter: Parameter, value: ParameterValue) -> Iterator[str]:
 
 
 def _time(unit: str) -> str:
+    """Return the standard spelling of a time unit, such as ``m`` for ``mins``, or "" if it is unknown."""
     return next((short for short, names in _TIMES.items() if unit.removesuffix("s") in names or unit in names), "")
 
 
 def _size(unit: str) -> str:
+    """Return the standard spelling of a size unit, such as ``mb`` for ``mib``, or "" if it is unknown."""
     multiple = _MULTIPLES.get(unit.removesuffix("bytes").removesuffix("byte").removesuffix("b"))
     return "" if multiple is None else f"{multiple}b"
 
 
 def _rate(unit: str) -> str:
-    """Of ``mb`` nobody knows whether bits are meant."""
+    """Return the standard spelling of a rate unit, or "" if it is unknown or, like ``mb``, could mean bytes."""
     found = re.fullmatch(r"([kmg]?)(?:bits?|bps)?", unit)
     return "" if found is None else f"{found[1]}bit"
 

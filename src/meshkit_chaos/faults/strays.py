@@ -1,4 +1,4 @@
-"""The check that a fault's lever calls touch only its targets."""
+"""The safety check that a fault's actions affect only its targets."""
 
 from __future__ import annotations
 
@@ -8,9 +8,10 @@ from meshkit_chaos.faults.levers import LeverCall, Shape, lever_name
 
 
 def refuse_strays(fault: Fault, aim: Aim, calls: tuple[LeverCall, ...]) -> None:
-    """Raises EnvironmentProblem for a lever that would touch what the blast radius does not know of.
+    """Raise EnvironmentProblem if a call uses an undeclared action, or affects a member outside the blast radius.
 
-    Levers act on targets only; but a link has two ends, so what others send to a target may be shaped.
+    Actions may run only on targets. The exception is a network fault, which may also affect what other members send to a
+    target.
     """
     for call in calls:
         if lever_name(call) not in fault.pulls:

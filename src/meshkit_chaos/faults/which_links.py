@@ -1,6 +1,6 @@
-"""Which links a fault of the network is about: parameters that choose among them, and who sends to whom by these.
+"""Selects the links that a network fault affects, and defines the parameters that control the selection.
 
-Takes an aim; gives pairs of a sender and its receivers. Refuses (ValueError) an aim that leaves nobody on the other side.
+The result pairs each sender with its receivers. Raises ValueError if there is nothing at the other end of the targets' links.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from meshkit_chaos.faults.fault import Aim
 from meshkit_chaos.faults.parameters import Parameter
 
 Links = Iterable[tuple[str, tuple[str, ...]]]
-"""Senders, each with those it sends to."""
+"""Pairs of a sender and its receivers."""
 
 WAY: Final = Parameter(
     name="way",
@@ -40,6 +40,10 @@ PEERS: Final = Parameter(
 
 
 def _peers(aim: Aim) -> tuple[str, ...]:
+    """Return the names at the far end of the affected links, from ``peers`` or ``links``.
+
+    Raises ValueError if there are none.
+    """
     if "peers" in aim.parameters:
         peers = aim.named("peers")
         if not set(peers) - set(aim.targets):
@@ -60,7 +64,7 @@ def _peers(aim: Aim) -> tuple[str, ...]:
 
 
 def _links(aim: Aim, inside: tuple[str, ...], outside: tuple[str, ...]) -> Links:
-    """Who sends to whom what shall suffer: from ``inside`` to ``outside``, the other way, or both."""
+    """Yield each sender with its receivers: from ``inside`` to ``outside``, the reverse, or both, as ``way`` specifies."""
     if aim.text("way") in {"both", "out"}:
         yield from ((member, tuple(peer for peer in outside if peer != member)) for member in inside)
     if aim.text("way") in {"both", "in"}:
@@ -68,7 +72,7 @@ def _links(aim: Aim, inside: tuple[str, ...], outside: tuple[str, ...]) -> Links
 
 
 def links_of_targets(aim: Aim) -> Links:
-    """Between each target and everybody else, other targets too."""
+    """Return the links between each target and its selected peers, including the other targets."""
     peers = _peers(aim)
     out: dict[str, set[str]] = {}
     for sender, receivers in _links(aim, aim.targets, peers):
@@ -77,7 +81,7 @@ def links_of_targets(aim: Aim) -> Links:
 
 
 def links_across(aim: Aim) -> Links:
-    """Between the targets' side and the other one, but for the bridges, which both sides still reach."""
+    """Return the links between the targets and the other side of a partition, except those of the bridges."""
     peers = _peers(aim)
     rest = tuple(peer for peer in peers if peer not in aim.targets)
     named = aim.named("bridge")

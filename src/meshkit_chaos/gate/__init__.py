@@ -1,1 +1,4 @@
-"""The release gate: history, a policy and overrides → a decision with its reasons. Only evidence of a pass opens it."""
+"""The release gate: decides from the history, a policy and overrides whether a build may be released.
+
+The gate opens only on evidence of a pass, and every decision lists its reasons.
+"""

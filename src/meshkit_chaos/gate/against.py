@@ -1,7 +1,7 @@
-"""Failures that a build is held to although no plain result of the scenario says them. Pure.
+"""Failures that count against a build although they are not among its ordinary results.
 
-One person can mark a run as invalid, throw its record away, give the same bytes a new commit, or the scenario a new name.
-None of it makes a failure undone: only an override does, as another person approves that.
+One person can mark a run as invalid, prune its record, give the same binaries a new commit, or rename the scenario. None of
+these cancels a failure. Only an override does, because a second person approves it.
 """
 
 from __future__ import annotations
@@ -17,7 +17,10 @@ from meshkit_chaos.history.model import PastScenario
 
 
 class Against(Struct, frozen=True, kw_only=True):
-    """A failure, and why it counts, in words that go before what failed. ``of_other_commit``: only the binaries match."""
+    """A failed result that counts against a build, with the reason why it counts.
+
+    ``why`` is printed before the description of the failure. ``of_other_commit``: only the binaries match the build.
+    """
 
     result: PastScenario
     why: str
@@ -33,8 +36,10 @@ def held_against(
     failing: Iterable[PastScenario],
     names: Mapping[str, tuple[str, ...]],
 ) -> dict[str, tuple[Against, ...]]:
-    """By scenario. ``found``: results of the subject; ``failing``: failures of any build, of which some may be the same one.
-    ``names``: what else a scenario was called.
+    """Return, by scenario, the invalidated, pruned, renamed and same-binary failures of a build.
+
+    ``found``: the build's results. ``failing``: failures of any build, some of which may have the same binaries. ``names``: the
+    other ids of each renamed scenario.
     """
     own, thrown, failed = tuple(found), tuple(pruned), tuple(failing)
     every = [*_set_aside(own), *_pruned(thrown, subject, match), *_of_the_same_bytes(own, failed)]
@@ -51,22 +56,24 @@ def held_against(
 
 
 def called(name: str, results: Iterable[PastScenario], others: tuple[str, ...]) -> tuple[PastScenario, ...]:
-    """What a scenario did under other names, under this one."""
+    """Return the results recorded under any of ``other_ids``, relabelled with the scenario id ``name``."""
     return tuple(structs.replace(one, scenario=name) for one in results if one.scenario in others)
 
 
 def as_another(name: str, held: Against) -> Against:
-    """It failed under the name that the scenario had then."""
+    """Prefix a failure's reason with the id that the scenario had when it failed."""
     return structs.replace(held, why=f"under the id {name}, {held.why}")
 
 
 def _plain(own: Iterable[PastScenario]) -> Iterator[Against]:
+    """Yield the failed results that have no run marked as invalid."""
     for result in own:
         if result.verdict == "fail" and result.counts:
             yield Against(result=result, why=f"it failed at {minute(result.at)}")
 
 
 def _set_aside(own: Iterable[PastScenario]) -> Iterator[Against]:
+    """Yield the failed results that have a run marked as invalid."""
     for result in own:
         if result.verdict == "fail" and not result.counts:
             yield Against(result=result, why=_aside(result))
@@ -78,13 +85,18 @@ def _aside(result: PastScenario) -> str:
 
 
 def _pruned(pruned: Iterable[PastScenario], subject: Subject, match: Match) -> Iterator[Against]:
+    """Yield the pruned failures that tested this build."""
     for result in pruned:
         if subject.tested_by(result, match):
             yield Against(result=result, why=f"it failed at {minute(result.at)}, and that result has since been pruned")
 
 
 def _of_the_same_bytes(own: tuple[PastScenario, ...], failing: Iterable[PastScenario]) -> Iterator[Against]:
-    """Only binaries that the environment declares are the build's: an interpreter or a foreign server is the same for all."""
+    """Yield the failures of other builds that deployed the same binaries as this build.
+
+    Only binaries that the environment declares identify a build. An interpreter or a third-party server is the same for all
+    builds.
+    """
     newest = {one.scenario: _built(one) for one in reversed(own) if _built(one)}
     known = {(one.invocation, one.scenario) for one in own}
     for result in failing:
@@ -94,11 +106,15 @@ def _of_the_same_bytes(own: tuple[PastScenario, ...], failing: Iterable[PastScen
 
 
 def same_bytes(result: PastScenario) -> Against:
-    """A failure of the same build under another name. Setting it aside takes an approval here, too."""
+    """Attribute a failure of the same binaries under another commit to this build.
+
+    The failure counts even if it was marked as invalid, because ignoring it requires an approval.
+    """
     name = result.subject.get("commit") or ", ".join(f"{key}={value}" for key, value in result.subject.items())
     why = f"the same binaries failed as {name or 'an unnamed build'} at {minute(result.at)}"
     return Against(result=result, why=why if result.counts else f"{why}, {_aside(result)}", of_other_commit=True)
 
 
 def _built(result: PastScenario) -> frozenset[tuple[str, str]]:
+    """Return the name and digest of each declared executable that a result deployed."""
     return frozenset((one.name, one.digest) for run in result.runs for one in run.executables)

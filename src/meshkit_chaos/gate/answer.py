@@ -1,4 +1,4 @@
-"""From a history to a decision, by the one way that there is: the gate's command, the pages and the gate's own test take it."""
+"""The steps from a history to a gate decision, shared by the gate command, the dashboard and the self-test."""
 
 from __future__ import annotations
 
@@ -30,8 +30,11 @@ def answer(
     checked: Iterable[CheckedOverride] = (),
     forms: Forms | None = None,
 ) -> Decision:
-    """Whether a subject may be released. ``forms``: what scenarios demanded, and what they demand on the protected branch; None
-    where there are no records, but only results."""
+    """Gather the evidence about a build from the history and decide whether the build may be released.
+
+    ``sources`` supplies the scenarios as they ran and as the protected branch defines them. It is None if only results are
+    available, without their records.
+    """
     evidence = gather(reader, policy, subject, now=now)
     subject = subject.on_its_branch(tested_branches(evidence))
     if forms is not None:

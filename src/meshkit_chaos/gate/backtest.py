@@ -1,4 +1,4 @@
-"""A policy replayed over history: what it would have said after each invocation, knowing only what was known then."""
+"""Backtesting of a policy: its decision after each past invocation, from the results known at the time."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from meshkit_chaos.judge.phrases import counted
 
 
 class Replayed(Struct, frozen=True, kw_only=True):
-    """One invocation and the decision that the policy would have made about its subject right after it."""
+    """A past invocation, and the decision that the policy would have made about its build right afterwards."""
 
     invocation: str
     at: int
@@ -29,18 +29,22 @@ class Replayed(Struct, frozen=True, kw_only=True):
 
 
 class Backtest(Struct, frozen=True, kw_only=True):
-    """Oldest first. ``unknown``: invocations whose subject cannot be told, so that no decision could be made."""
+    """The outcome of replaying a policy over the history, oldest invocation first.
+
+    ``unknown``: the number of invocations that were skipped because they do not identify a build.
+    """
 
     replayed: tuple[Replayed, ...]
     unknown: int
 
     @property
     def blocked(self) -> tuple[Replayed, ...]:
+        """The replayed invocations for which the gate would have been closed."""
         return tuple(one for one in self.replayed if not one.decision.open)
 
     @property
     def sentence(self) -> str:
-        """The whole in a line."""
+        """A one-line summary of how many invocations would have been blocked, and why."""
         blocked = self.blocked
         real = sum(one.decision.exit_code == BLOCKED for one in blocked)
         share = f"would have blocked {len(blocked)} of {counted(len(self.replayed), 'invocation')}"
@@ -56,19 +60,22 @@ class Backtest(Struct, frozen=True, kw_only=True):
 def backtest(
     reader: HistoryReader, policy: Policy, *, since: int | None, before: int | None, forms: Forms | None = None
 ) -> Backtest:
-    """Replay a policy, without overrides, over every invocation of a span. ``forms``: tells what each branch had then."""
+    """Replay a policy, without overrides, over every invocation in a time range.
+
+    ``sources`` shows which scenarios each branch had at the time.
+    """
     replayed, unknown = [], 0
     for invocation in reversed(_last_of_rounds(reader.invocations(since=since, before=before))):
         subject = _subject(reader, invocation)
         if not subject.known(policy.match):
             unknown += 1
             continue
-        # Results bear the instant at which their invocation began, so one nanosecond later all of them are known.
+        # Results carry the start time of their invocation, so all of them are visible one nanosecond later.
         now = invocation.at + 1
         then = AsOf(reader, now)
         evidence = gather(then, policy, subject, now=now)
         decision = decide(policy, evidence, subject=subject, now=now)
-        if forms is not None and not decision.open:  # records are only opened where it matters
+        if forms is not None and not decision.open:  # read records only when needed
             evidence = of_its_branch(evidence, then, policy, subject, forms)
             decision = decide(policy, evidence, subject=subject, now=now)
         replayed.append(
@@ -78,7 +85,10 @@ def backtest(
 
 
 def _last_of_rounds(invocations: Iterable[PastInvocation]) -> list[PastInvocation]:
-    """Newest first. Where a build fans out to clusters, the gate is asked once, after the last of them."""
+    """Keep only the last invocation of each build that fanned out to several clusters.
+
+    The gate is checked once, after the last cluster has run. Input and output are newest first.
+    """
     found = []
     last: dict[frozenset[tuple[str, str]], PastInvocation] = {}
     for one in invocations:
@@ -91,11 +101,12 @@ def _last_of_rounds(invocations: Iterable[PastInvocation]) -> list[PastInvocatio
 
 
 def _subject(reader: HistoryReader, invocation: PastInvocation) -> Subject:
-    """What an invocation tested: its stated subject, and the binaries that its runs deployed."""
+    """Return the build that an invocation tested: its subject labels and the binaries that its runs deployed."""
     return Subject(pairs=invocation.subject, digests=tuple(sorted(set(_binaries(reader, invocation)))))
 
 
 def _binaries(reader: HistoryReader, invocation: PastInvocation) -> Iterator[str]:
+    """Yield the digests of the binaries that an invocation's runs deployed."""
     asked = Ask(scenarios=invocation.announced, since=invocation.at, before=invocation.at + 1)
     for result in reader.results(asked):
         if result.invocation == invocation.invocation:

@@ -1,7 +1,7 @@
-"""Which runs of a subject are compared with which earlier ones: like with like, by class, cluster and window. Pure.
+"""Grouping of a build's runs and baseline runs by environment class, cluster and injection window for comparison.
 
-All clusters of a class together show a small change everywhere; each by itself shows a large one that the others would hide.
-The two ways get half of the stated rate of false alarms each.
+Pooling the clusters of a class reveals a small change in all of them. Comparing each cluster separately reveals a large change
+that the others would hide. Each method gets half of the configured false alarm rate.
 """
 
 from __future__ import annotations
@@ -22,7 +22,11 @@ from meshkit_chaos.slo import Ratio
 
 
 class ComparedObjective(Struct, frozen=True, kw_only=True):
-    """``lacks``: why a class that the pass rests on cannot be compared. ``pooled``: clusters that cannot be by themselves."""
+    """The comparisons of one objective with earlier releases.
+
+    ``lacks``: why an environment class that the pass relies on cannot be compared. ``pooled``: the clusters that have too few
+    runs to be compared separately.
+    """
 
     comparisons: tuple[Comparison, ...]
     lacks: str
@@ -32,7 +36,11 @@ class ComparedObjective(Struct, frozen=True, kw_only=True):
 def compared_objective(
     about: RequiredScenario, name: str, earlier: Sequence[PastScenario], rules: Regression
 ) -> ComparedObjective:
-    """The subject has passed in each required cluster. Of those, only the ones that are worse are listed, or the nearest."""
+    """Compare one objective of the build with earlier releases, per environment class and per cluster.
+
+    The build must have passed in each required cluster. Of the per-cluster comparisons, only the regressions are listed, or
+    else the one with the smallest p-value.
+    """
     own, past = by_cluster(about.own), by_cluster(earlier)
     clusters = about.requirement.clusters
     ways = 2 if clusters else 1
@@ -72,7 +80,11 @@ def _compared(
     rules: Regression,
     where: str,
 ) -> list[Comparison]:
-    """``new``: of one class. Runs are compared with those that struck in the same window; at a chosen moment, with none."""
+    """Compare new runs with the earlier runs of the same environment class and injection window.
+
+    ``new`` holds results of a single class. Runs with a fixed injection offset are not compared. ``prefix`` is prepended to
+    each sentence.
+    """
     old = _of_class(earlier, new[0].environment_class)
     windows = [window for window in windows_of(new) if window >= 0]
     found: list[Comparison] = []
@@ -88,8 +100,10 @@ def _of_class(results: Sequence[PastScenario], environment_class: str) -> list[P
 
 
 def _shared(rules: Regression, parts: int) -> Regression:
+    """Return the rules with the false alarm rate divided evenly among ``parts`` tests."""
     return structs.replace(rules, false_alarms=Ratio(rules.false_alarms.value / parts))
 
 
 def _blind(comparisons: Sequence[Comparison]) -> bool:
+    """Return whether every comparison has too few runs to detect any regression."""
     return all(one.blind for one in comparisons)

@@ -1,8 +1,9 @@
-"""Which scenarios a build must answer for: those of the protected branch to which it belongs.
+"""Restriction of the required scenarios to those that exist on the build's protected branch.
 
-That is its own branch, where it is protected, else the trunk. So a scenario that is new on main closes no release branch, and
-one that was retired or renamed closes nothing. Git tells what a branch has; where that is not known, the newest run of a whole
-document on that branch does. Where neither tells, the scenario is asked for. What the policy names by its id always is.
+That branch is the build's own if it is protected, and otherwise the trunk. So a scenario that is new on main blocks no release
+branch, and a retired or renamed scenario blocks nothing. Git shows which scenarios a branch has. Without git, the branch's
+newest run of a whole scenario file is used. If neither is available, the scenario stays required. A scenario that the policy
+names by id is always required.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ from meshkit_chaos.gate.subject import Subject
 from meshkit_chaos.history.model import Ask, HistoryReader, PastInvocation
 
 LOOKED_AT: Final = 30
-"""So many runs of a branch are opened, the newest, to find one of the whole document."""
+"""The number of a branch's newest invocations that are searched for one that ran a whole scenario file."""
 _UNSURE: Final = (
     "run the scenario for this build, and import the results; if {} does not have the scenario, pass that branch as "
     "--policy-ref, or remove the scenario from the policy"
@@ -29,7 +30,10 @@ _UNSURE: Final = (
 
 
 def of_its_branch(evidence: Evidence, reader: HistoryReader, policy: Policy, subject: Subject, forms: Forms) -> Evidence:
-    """The same evidence, without scenarios that the build's branch does not have. Failures of the build stay."""
+    """Return the evidence without the scenarios that the build's branch does not have.
+
+    Scenarios that the build failed stay required.
+    """
     every = dict.fromkeys(name for asked in evidence.asked for name in asked.scenarios)
     having, branches = Having(reader, forms, policy.trunks), branches_of(evidence, policy, subject)
     told = {name: having.on_any(name, branches) for name in every if not _settled(evidence, name)}
@@ -50,7 +54,10 @@ def of_its_branch(evidence: Evidence, reader: HistoryReader, policy: Policy, sub
 
 
 def _ran_as(evidence: Evidence, called: dict[str, str]) -> dict[str, str]:
-    """For each scenario in git that the build ran only under an earlier or a later id, that id. One run serves one scenario."""
+    """Map each scenario in git that the build ran only under an earlier or later id to that id.
+
+    Each tested id is assigned to at most one scenario.
+    """
     files, found = evidence.files, dict[str, str]()
     wanted = dict.fromkeys(called.get(name, name) for asked in evidence.asked for name in asked.scenarios)
     for name in wanted:
@@ -62,38 +69,40 @@ def _ran_as(evidence: Evidence, called: dict[str, str]) -> dict[str, str]:
 
 
 def _called(scenario: str, evidence: Evidence, having: Having, branches: tuple[str, ...]) -> str:
-    """The other id under which the build's branch has a scenario; empty where there is none."""
+    """Return the other id under which the build's branch has a scenario, or an empty string."""
     others = (one for one in evidence.names.get(scenario, ()) if one in evidence.tested or evidence.files is not None)
     return next((one for one in others if having.on_any(one, branches)), "")
 
 
 def _renamed(asked: SelectedScenarios, called: dict[str, str]) -> SelectedScenarios:
+    """Return the selection with its scenario ids replaced according to ``renames``."""
     names = dict.fromkeys(called.get(one, one) for one in asked.scenarios)
     return structs.replace(asked, scenarios=tuple(names))
 
 
 def _settled(evidence: Evidence, scenario: str) -> bool:
-    """Whether the build answers for it whatever its branch has: it failed, or a result of it is lost."""
+    """Return whether a scenario is required whatever the branch contains, because it failed or lost a result."""
     tested = evidence.tested.get(scenario, ())
     if not tested and evidence.files is not None and not evidence.tested.keys().isdisjoint(evidence.names.get(scenario, ())):
-        return False  # the build ran it under another id, and answers for it there
+        return False  # it is evaluated under the other id that the build ran
     failed = any("fail" in (one.verdict, *one.objectives.values()) for one in tested)
     return failed or scenario in evidence.against or scenario in evidence.vanished
 
 
 def branches_of(evidence: Evidence, policy: Policy, subject: Subject) -> tuple[str, ...]:
-    """The protected branch of a build, or the names that the default branch may have."""
+    """Return the build's protected branch, or else the possible names of the default branch."""
     own = subject.branch or subject.on_its_branch(tested_branches(evidence)).branch
     return (own,) if own and policy.protects(own) else policy.trunks
 
 
 def _without(asked: SelectedScenarios, absent: frozenset[str]) -> SelectedScenarios:
+    """Remove the absent scenarios from a selection, except those that the requirement names by id."""
     kept = named(asked.requirement)
     return structs.replace(asked, scenarios=tuple(one for one in asked.scenarios if one in kept or one not in absent))
 
 
 class Having:
-    """Whether branches have scenarios. Remembers what it read."""
+    """A cached lookup of whether a branch contains a scenario, based on git and on earlier runs."""
 
     def __init__(self, reader: HistoryReader, forms: Forms, trunks: tuple[str, ...] = ()) -> None:
         self._reader = reader
@@ -103,11 +112,11 @@ class Having:
         self._runs = cache(self._of_branch)
 
     def on_any(self, scenario: str, branches: tuple[str, ...]) -> bool | None:
-        """What the first branch says of which something is known."""
+        """Return whether a scenario exists on the first of ``branches`` for which that is known, or None."""
         return next((has for one in branches if (has := self.has(scenario, one)) is not None), None)
 
     def has(self, scenario: str, branch: str) -> bool | None:
-        """None: nothing tells."""
+        """Return whether a scenario exists on a branch, or None if neither git nor the history shows it."""
         if (files := self._forms.files(branch)) is not None and files.find(scenario) is not None:
             return True
         file = self._document(scenario, branch)
@@ -119,7 +128,7 @@ class Having:
         return self._shown(file, scenario, branch) if found is None else found
 
     def _only_elsewhere(self, scenario: str, branch: str) -> bool:
-        """Whether only other branches ran it, such as a pull request that adds a scenario file."""
+        """Return whether only other branches ran a scenario, such as a pull request that adds a scenario file."""
         here = (branch, *self._trunks)
         if any(self._reader.results(Ask(scenarios=(scenario,), subject={"branch": one}, newest=1)) for one in here):
             return False
@@ -127,7 +136,7 @@ class Having:
         return all(one.subject.keys() & {"branch", "tag"} and one.subject.get("branch") not in here for one in results)
 
     def _document(self, scenario: str, branch: str) -> str:
-        """Where the scenario was when it last ran: on that branch, else anywhere."""
+        """Return the file from which a scenario last ran, preferring runs on ``branch``. Empty if unknown."""
         for about in ({"branch": branch}, {}):
             for one in self._reader.results(Ask(scenarios=(scenario,), subject=about, newest=1, invalidated=True)):
                 ran = self._recorded(one.invocation)
@@ -136,7 +145,10 @@ class Having:
         return ""
 
     def _shown(self, file: str, scenario: str, branch: str) -> bool | None:
-        """Whether the newest run of the branch held it, or a later one was of the whole document without it."""
+        """Infer from a branch's recent invocations whether the branch has a scenario.
+
+        True if the newest invocation included it, False if the whole file has since run without it, and otherwise None.
+        """
         for place, one in enumerate(self._runs(branch)):
             if scenario in one.announced:
                 return True if place == 0 else None

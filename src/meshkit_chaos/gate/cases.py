@@ -1,4 +1,4 @@
-"""A required scenario with everything that bears on it, and when a result of it is good. Pure."""
+"""A required scenario with all the evidence about it, and the rules for when its results count as a pass."""
 
 from __future__ import annotations
 
@@ -24,21 +24,25 @@ from meshkit_chaos.judge.verdict import VerdictName
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RequiredScenario:
-    """A required scenario with everything that bears on it.
+    """A scenario that a requirement selects, with all the evidence and overrides that affect its gate item.
 
-    ``waivers``: overrides that accept what did not pass, by objective; ``standby``: those of objectives that passed, which may
-    accept that they are slower than in earlier releases. ``against``: failures that count besides its own results. ``seldom``:
-    the overrides that accept in how many nights it failed. ``branch``: the protected one that the build is of, where that is
-    known; ``renewed``: objectives of which another override there needs a second approver. ``way``: what helps where the
-    build's branch may not have the scenario at all.
+    ``own``: the build's results, newest first. ``waivers``: by objective, the overrides that accept a result that did not pass.
+    ``standby``: the overrides for objectives that passed, which may accept that they are slower than in earlier releases.
+    ``attributed``: failures that count in addition to the build's own results. ``nightly_overrides``: the overrides that accept
+    the number of failed nights. ``branch``: the build's protected branch, if known. ``renewed``: the objectives for which
+    another override on that branch needs a second approver. ``branch_remedy``: the remedy if the build's branch may not have
+    the scenario at all.
     """
 
     requirement: Requirement
     scenario: str
     own: tuple[PastScenario, ...]
     vanished: tuple[PastInvocation, ...]
+    """The invocations that scheduled the scenario for the build, but left no result."""
     elsewhere: tuple[PastScenario, ...]
+    """The build's results from environments that the requirement does not accept."""
     trail: tuple[PastScenario, ...]
+    """The newest results of the scenario for any build."""
     now: int
     subject: Subject
     set_aside: tuple[PastScenario, ...] = ()
@@ -56,13 +60,13 @@ class RequiredScenario:
     variants: tuple[Defined, ...] = ()
     """The scenario in each file that has its id."""
     defined: Defined | None = None
-    """The scenario as git has it."""
+    """The scenario as it is defined in git."""
     unpinned: PastScenario | None = None
     """A pass that is stored under a movable name of the commit."""
     siblings: tuple[PastScenario, ...] = ()
     """The build's results of all scenarios, newest first. They show how the build is tested in each cluster."""
     weaker: frozenset[str] = frozenset()
-    """The invocations whose result tested less than is required."""
+    """The invocations whose runs were less strict than required."""
     foreign_environments: frozenset[str] = frozenset()
     """Values of ``--env`` that a checkout of the build cannot use."""
     with_env_option: dict[tuple[str, str], dict[str, Defined]] = field(default_factory=dict)
@@ -72,23 +76,23 @@ class RequiredScenario:
 
     @property
     def models(self) -> tuple[PastScenario, ...]:
-        """The results whose options a suggested command can repeat, the best first."""
+        """The results whose options a suggested command can reuse, best first."""
         usable = (one for one in self.trail if one.context.environment not in self.foreign_environments)
         siblings = (one for one in self.siblings if in_class(self.requirement, one))
         return (*self.own, *siblings, *usable)
 
     def in_full(self, results: Iterable[PastScenario]) -> tuple[PastScenario, ...]:
-        """Without the results that tested less than is required. A failure always stays."""
+        """Drop the results whose runs were less strict than required. Failures are always kept."""
         return tuple(one for one in results if one.verdict == "fail" or one.invocation not in self.weaker)
 
     @property
     def every(self) -> tuple[PastScenario, ...]:
-        """All that an override must accept."""
+        """All results that an override must accept: the build's current results and its attributed failures."""
         return (*self.standing, *(one.result for one in self.against))
 
     @property
     def standing(self) -> tuple[PastScenario, ...]:
-        """The build's results, without those that proved nothing and that a newer one of their cluster made up for."""
+        """The build's results, without undecided ones that a newer pass or failure in the same cluster replaced."""
         decided: set[str] = set()
         kept = []
         for one in self.own:
@@ -99,15 +103,19 @@ class RequiredScenario:
 
     @property
     def newest(self) -> PastScenario | None:
+        """The build's newest result of this scenario, if any."""
         return self.own[0] if self.own else None
 
     def can_accept(self, run: PastRun) -> bool:
-        """Whether an override can accept a run's failure. An interrupted run needs a complete run of the build after it."""
+        """Return whether an override can accept a run's failure.
+
+        An interrupted run must be followed by a complete run of the build.
+        """
         return acceptable(run) or run.run in self.repeated
 
     @property
     def repeated(self) -> frozenset[str]:
-        """The ids of the failed runs that did not complete, and that a complete result of the build followed."""
+        """The ids of the failed, incomplete runs that were followed by a complete result of the build."""
         complete = [one for one in self.own if one.verdict in ("pass", "fail") and one.runs and all(map(whole, one.runs))]
         return frozenset(
             run.run
@@ -117,7 +125,10 @@ class RequiredScenario:
         )
 
     def wanted(self, result: PastScenario) -> tuple[str, ...]:
-        """The objectives that count in a result. If it lacks a required one, a failed one may be that under its old id."""
+        """Return the ids of the objectives that count in a result.
+
+        If the result lacks a required objective, a failed objective may be that one under an old id, and counts too.
+        """
         required = self.requirement.objectives
         if set(required) <= result.objectives.keys():
             return required or tuple(result.objectives)
@@ -128,7 +139,7 @@ class RequiredScenario:
 
 
 def case(requirement: Requirement, scenario: str, evidence: Evidence, *, now: int, subject: Subject) -> RequiredScenario:
-    """Put together what bears on one scenario of one requirement."""
+    """Collect the evidence that applies to one scenario of one requirement."""
     aside = frozenset[str]() if requirement.simulated else evidence.simulated
     tested = evidence.tested.get(scenario, ())
     own = tuple(one for one in tested if (in_class(requirement, one) if one.runs else one.invocation not in aside))
@@ -163,7 +174,7 @@ def case(requirement: Requirement, scenario: str, evidence: Evidence, *, now: in
 
 
 def _trail(requirement: Requirement, results: tuple[PastScenario, ...]) -> tuple[PastScenario, ...]:
-    """Simulated results are only looked at where there are no others."""
+    """Keep the results from the required environment class, using simulated ones only if there are no others."""
     real = tuple(one for one in results if in_class(requirement, one))
     accepting = structs.replace(requirement, simulated=True)
     return real or tuple(one for one in results if in_class(accepting, one))
@@ -178,7 +189,7 @@ def item_of(
     commands: Sequence[str] = (),
     verdict: VerdictName | None = None,
 ) -> Item:
-    """``commands`` are appended to the remedy."""
+    """Build the decision item for a required scenario. ``commands`` are appended to the remedy."""
     return Item(
         requirement=about.requirement.id,
         scenario=about.scenario,
@@ -192,29 +203,33 @@ def item_of(
 
 
 def explained(about: RequiredScenario, result: PastScenario) -> bool:
-    """Whether a result that is no pass is one only because of objectives that somebody accepted."""
+    """Return whether a result did not pass only because of objectives that overrides accept."""
     bad = [name for name, verdict in result.objectives.items() if verdict != "pass"]
     return bool(bad) and bool(result.runs) and all(name in about.waivers for name in bad) and all(map(acceptable, result.runs))
 
 
 def failure_accepted(about: RequiredScenario, result: PastScenario) -> bool:
-    """Whether overrides accept all that failed in a result. What it left undecided, a newer result can make up for."""
+    """Return whether overrides accept everything that failed in a result.
+
+    Undecided objectives are ignored, because a newer result can replace them.
+    """
     failed = [name for name, verdict in result.objectives.items() if verdict == "fail"]
     failing = [run for run in result.runs if run.verdict == "fail"]
     return bool(failed and failing) and all(name in about.waivers for name in failed) and all(map(about.can_accept, failing))
 
 
 def acceptable(run: PastRun) -> bool:
-    """What people said is wrong with a run is accepted with it."""
+    """Return whether an override may accept a run: the run completed cleanly, or was marked as invalid."""
     return whole(run) or bool(run.invalidated)
 
 
 def whole(run: PastRun) -> bool:
+    """Return whether a run completed and left its environment clean."""
     return run.outcome == "completed" and run.environment == "clean"
 
 
 def good(about: RequiredScenario, result: PastScenario) -> bool:
-    """Whether a result is a pass for this requirement, accepted exceptions included."""
+    """Return whether a result counts as a pass for the requirement, taking overrides into account."""
     names = about.wanted(result)
     if not result.runs or not names or result.environment != "clean":
         return False
@@ -224,15 +239,16 @@ def good(about: RequiredScenario, result: PastScenario) -> bool:
 
 
 def _good_objective(about: RequiredScenario, result: PastScenario, name: str) -> bool:
+    """Return whether an objective passed in a result, or is accepted by an override."""
     return result.objectives.get(name) == "pass" or (name in result.objectives and name in about.waivers)
 
 
 def simply_good(about: RequiredScenario, result: PastScenario) -> bool:
-    """Whether it passed, with nothing accepted."""
+    """Return whether a result meets the requirement without the help of any override."""
     names = about.requirement.objectives
     return all(result.objectives.get(name) == "pass" for name in names) if names else result.verdict == "pass"
 
 
 def how_it_passed(about: RequiredScenario) -> str:
-    """The start of a sentence about a build whose own results are good."""
+    """Return the opening words of a sentence about a build that passed, or whose failure an override accepts."""
     return "an override accepts its failure" if about.waivers else "it passed"

@@ -1,4 +1,4 @@
-"""What git knows about the commit that a user names. A name that can move is never the identity of a build."""
+"""Git lookups for the commit that a user names. A name that can move never identifies a build."""
 
 from __future__ import annotations
 
@@ -16,16 +16,17 @@ _SHORTEST_HASH = 4
 
 
 def full_hash(name: str, folder: Path) -> str:
-    """The hash of the commit that a ref or a short hash names, or an empty string if git does not know it."""
+    """Return the hash of the commit that a ref or short hash names, or an empty string if git does not know it."""
     return (
         git_text(folder, "rev-parse", "--verify", "--quiet", "--end-of-options", f"{name}^{{commit}}") if name.strip() else ""
     )
 
 
 def pinned(pairs: dict[str, str], folder: Path) -> dict[str, str]:
-    """A subject as it is stored. A ref given as ``commit`` becomes its hash, and a tag given as ``branch`` becomes ``tag``.
+    """Return subject labels in the form in which they are stored, with movable git names resolved.
 
-    A hash and a value that git does not know stay as they are.
+    A ref given as ``commit`` becomes its hash, and a tag given as ``branch`` becomes ``tag``. Hashes, and values that git does
+    not know, stay unchanged.
     """
     pairs = dict(pairs)
     commit = pairs.get("commit", "").strip()
@@ -38,7 +39,10 @@ def pinned(pairs: dict[str, str], folder: Path) -> dict[str, str]:
 
 
 def _tag(name: str, folder: Path) -> str:
-    """CI systems have one variable for the branch or the tag that started a job."""
+    """Return the tag that ``name`` refers to, or an empty string if it is a branch or unknown.
+
+    CI systems use one variable for the branch or the tag that started a job.
+    """
     if name.startswith(_TAGS):
         return name.removeprefix(_TAGS)
     if not name or not full_hash(_TAGS + name, folder):
@@ -47,7 +51,7 @@ def _tag(name: str, folder: Path) -> str:
 
 
 def as_git_knows(subject: Subject, folder: Path) -> Subject:
-    """The subject with the full hash of its commit, the names that point to it now, its date and its ancestors."""
+    """Return the subject with its commit's full hash, date and ancestors, and the names that now point to it."""
     given = subject.commit.strip()
     if not (whole := full_hash(given, folder)):
         return subject
@@ -67,17 +71,18 @@ def as_git_knows(subject: Subject, folder: Path) -> Subject:
 
 
 def is_shallow(folder: Path) -> bool:
+    """Return whether the git repository is a shallow clone."""
     return git_text(folder, "rev-parse", "--is-shallow-repository") == "true"
 
 
 def commit_date(commit: str, folder: Path) -> int:
-    """In ns, or 0 if git does not know the commit."""
+    """Return a commit's date in nanoseconds since the epoch, or 0 if git does not know the commit."""
     seconds = git_text(folder, "show", "--no-patch", "--no-show-signature", "--format=%ct", commit)
     return int(seconds) * 10**9 if seconds.isdigit() else 0
 
 
 def differs_only_in(file: Path, one: str, other: str) -> bool:
-    """Whether two commits have the same content, apart from one file."""
+    """Return whether ``file`` is the only difference between two commits."""
     first, second = (full_hash(name, file.parent) for name in (one, other))
     if not first or not second:
         return False

@@ -1,9 +1,9 @@
-"""A subject's runs of one scenario against those of earlier releases: failures by Fisher's test, times by the rank test. Pure.
+"""Statistical comparison of a build's runs with those of earlier releases.
 
-Takes the subject's results and the candidates for a baseline; gives a comparison for each objective, kind and release. The
-stated false-alarm rate is for one objective. It is shared out over its two kinds of test and all the releases that it is
-compared with (Bonferroni), so that choosing the worst of them costs nothing. A claim of worse is careful about intervals: an
-earlier time counts with its upper end, a new one with its lower.
+Failures are compared with Fisher's test and times with the rank test, which gives one comparison per objective, kind and
+release. The configured false alarm rate applies to one objective. It is divided among the two tests and all compared releases
+(Bonferroni), so that picking the worst comparison does not raise it. Intervals are treated conservatively: an earlier time
+counts with its upper bound, and a new time with its lower bound.
 """
 
 from __future__ import annotations
@@ -30,11 +30,11 @@ from meshkit_chaos.history.model import PastObjective, PastRun, PastScenario
 from meshkit_chaos.judge.phrases import at_least, at_most, counted
 
 WORST: Final = Span(2**62, None)
-"""Stands for the time of a run that should have one and has none: no real time is longer."""
+"""The placeholder for a run that should have a measured time but has none. No real time is longer."""
 
 
 class ObjectiveSample(Struct, frozen=True, kw_only=True):
-    """The runs of one objective: how many, how many of them did not pass, and the times that count."""
+    """The statistics of one objective: the number of runs, how many did not pass, and the times to compare."""
 
     runs: int
     failures: int
@@ -49,7 +49,10 @@ class BaselineRelease(Struct, frozen=True):
 
 
 def releases(results: Sequence[PastScenario], rules: Baseline) -> tuple[BaselineRelease, ...]:
-    """The releases with enough runs, newest first, at most as many as the policy says. ``results``: newest first."""
+    """Group results by release, and return the newest releases that have enough runs, up to the policy's limit.
+
+    Input and output are newest first.
+    """
     grouped: dict[str, list[PastRun]] = {}
     for result in results:
         if rules.releases_by and rules.releases_by not in result.subject:
@@ -65,7 +68,7 @@ def releases(results: Sequence[PastScenario], rules: Baseline) -> tuple[Baseline
 def compare(
     objective: str, *, new: ObjectiveSample, earlier: Sequence[BaselineRelease], rules: Regression
 ) -> tuple[Comparison, ...]:
-    """One objective against every release, of the kinds that can be told. Empty where there is nothing to compare."""
+    """Compare one objective's failures and times with each earlier release. Empty if there is too little data."""
     return compare_samples(
         objective, new=new, earlier=[(release.name, old_sample(release.runs, objective)) for release in earlier], rules=rules
     )
@@ -74,7 +77,7 @@ def compare(
 def compare_samples(
     objective: str, *, new: ObjectiveSample, earlier: Sequence[tuple[str, ObjectiveSample]], rules: Regression
 ) -> tuple[Comparison, ...]:
-    """The same, of samples that are at hand."""
+    """Compare a new sample with the sample of each earlier release, by failure rate and by time."""
     olds = [(name, old) for name, old in earlier if old.runs >= rules.baseline.at_least]
     if not olds or not new.runs:
         return ()
@@ -87,16 +90,20 @@ def compare_samples(
 
 
 def old_sample(runs: Iterable[PastRun], objective: str) -> ObjectiveSample:
-    """Earlier runs. Those that failed have no place among the times: a slow release must not become the measure."""
+    """Summarise one objective over baseline runs.
+
+    The times of failed runs are left out, so that a slow release does not become the standard.
+    """
     seen = [one for run in runs if (one := objective_of(run, objective)) and one.verdict in ("pass", "fail")]
     times = tuple(Span(one.lo, one.hi) for one in seen if one.verdict == "pass" and one.lo is not None)
     return ObjectiveSample(runs=len(seen), failures=sum(one.verdict == "fail" for one in seen), times=times)
 
 
 def new_sample(results: Iterable[PastScenario], objective: str, *, failures_count_as_times: bool) -> ObjectiveSample:
-    """The subject's runs. One that decided nothing counts as the worst, so that losing its evidence never helps.
+    """Summarise one objective over the runs of the build under test.
 
-    ``failures_count_as_times``: somebody accepted failures, so nothing else would notice how long they took.
+    An undecided run counts as the worst possible time, so that losing evidence never helps. Set ``failures_count_as_times`` if
+    an override accepts the failures, because nothing else would then notice how long they took.
     """
     seen = [objective_of(run, objective) for result in results for run in result.runs]
     times: list[Span] = []
@@ -118,6 +125,7 @@ def objective_of(run: PastRun, name: str) -> PastObjective | None:
 def _failures(
     objective: str, release: str, *, old: ObjectiveSample, new: ObjectiveSample, level: float, rules: Regression
 ) -> Comparison:
+    """Test with Fisher's exact test whether an objective fails more often than in one earlier release."""
     numbers = {"old_failures": old.failures, "old_runs": old.runs, "new_runs": new.runs}
     p = fisher(new_failures=new.failures, **numbers)
     before, after = old.failures / old.runs, new.failures / new.runs
@@ -145,6 +153,7 @@ def _failures(
 def _times(
     objective: str, release: str, *, old: ObjectiveSample, new: ObjectiveSample, level: float, rules: Regression
 ) -> Comparison:
+    """Test with the rank test whether an objective's times are longer than in one earlier release."""
     test = rank_test(old.times, new.times)
     before, after = median(old.times, upper=True), median(new.times, upper=False)
     far = after > before * (1 + rules.effect.value)
@@ -164,6 +173,7 @@ def _times(
 
 
 def _wins(old: ObjectiveSample, new: ObjectiveSample) -> str:
+    """Describe in how many pairs of a new and an old run the new run is certainly slower."""
     pairs = len(old.times) * len(new.times)
     return f"clearly slower in {sure_wins(old.times, new.times)} of {counted(pairs, 'pair')} of runs"
 

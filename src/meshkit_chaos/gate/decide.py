@@ -1,7 +1,7 @@
-"""The decision: a policy, the evidence, overrides and a subject → open or closed, with every reason. Pure.
+"""Evaluation of a policy against the evidence and overrides, which gives an open or closed decision with reasons.
 
-Only a pass opens. The law, held by tests: replacing a required result of the subject by a worse one, or removing one that
-passed, never opens a gate that was closed. From good to bad the order is: a pass; no evidence, of whatever kind; a failure.
+Only a pass opens the gate. Property tests check that replacing a required result by a worse one, or removing a pass, never
+opens a closed gate. From best to worst, the order is: a pass, missing evidence of any kind, a failure.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ def decide(
     overrides: Overrides | None = None,
     checked: Iterable[CheckedOverride] = (),
 ) -> Decision:
-    """Decide whether a subject may be released. ``checked``: what was found out about signatures of overrides."""
+    """Decide whether a build may be released. ``checked`` holds the results of verifying override signatures."""
     file = across_renames(overrides or Overrides(), evidence.names)
     branches = tuple(dict.fromkeys(filter(None, (subject.branch, *tested_branches(evidence)))))
     waiving = _Waiving(file, structs.replace(subject, branches=branches), now, {one.override: one for one in checked})
@@ -93,7 +93,7 @@ def decide(
 
 
 def _source(file: Overrides) -> str:
-    """Where the overrides were read, so that everybody sees whether that is the protected branch."""
+    """Describe where the overrides were read, so that readers can see whether it was the protected branch."""
     if not file.entries:
         return ""
     where = f" ({file.branch or file.instead})" if file.branch or file.instead else ""
@@ -102,7 +102,7 @@ def _source(file: Overrides) -> str:
 
 @dataclass(slots=True)
 class _Waiving:
-    """Which overrides were used, and why the others were not. Grows while requirements are judged."""
+    """A running record of which overrides were used for a decision, and why the others were rejected."""
 
     file: Overrides
     subject: Subject
@@ -112,7 +112,7 @@ class _Waiving:
     refused: dict[str, RefusedOverride] = field(default_factory=dict)
 
     def applied(self, about: RequiredScenario, policy: Policy) -> RequiredScenario:
-        """The same case with the overrides that accept what the subject's results of its scenario say."""
+        """Return the required scenario with the overrides that accept the build's results, and record their use."""
         waivers: dict[str, Override] = {}
         standby: dict[str, Override] = {}
         seldom: dict[str, Override] = {}
@@ -152,13 +152,16 @@ class _Waiving:
         return frozenset(one for one in objectives if needs_second(self.file, scenario, one, branch=branch, now=self.now))
 
     def _wanted(self, entry: Override, about: RequiredScenario) -> bool:
+        """Return whether an override's objective counts for the requirement."""
         required = about.requirement.objectives
         return not required or entry.objective in required or any(entry.objective in about.wanted(one) for one in about.every)
 
     def uses(self) -> tuple[OverrideUse, ...]:
+        """Return, for each override in the file, whether it was used or why it was rejected."""
         return tuple(self._use(entry) for entry in self.file.entries)
 
     def _use(self, entry: Override) -> OverrideUse:
+        """Return the decision's entry for one override: what it accepted, or why it was rejected."""
         why = None
         if entry.id not in self.used:
             general = refusal(entry, self.file, self.subject, now=self.now, checked=self.checked)
@@ -182,6 +185,7 @@ class _Waiving:
 def _requirement(
     asked: SelectedScenarios, evidence: Evidence, policy: Policy, *, waiving: _Waiving, now: int
 ) -> Iterable[Item]:
+    """Yield a decision item for each scenario of a requirement, and one if it selects too few scenarios."""
     requirement = asked.requirement
     found = len(asked.scenarios)
     if found < requirement.at_least:
@@ -201,15 +205,17 @@ def _requirement(
 
 
 def _about(requirement: Requirement, code: Code, sentence: str, *, remedy: str) -> Item:
+    """Build a decision item about a whole requirement."""
     return Item(requirement=requirement.id, scenario="", mode=requirement.mode, code=code, sentence=sentence, remedy=remedy)
 
 
 def _of_policy(code: Code, sentence: str, *, remedy: str) -> Item:
+    """Build a blocking decision item about the policy as a whole."""
     return Item(requirement="", scenario="", mode="blocking", code=code, sentence=sentence, remedy=remedy)
 
 
 def _whole_policy(policy: Policy, evidence: Evidence, subject: Subject, *, now: int) -> Iterable[Item]:
-    """What the policy asks of no scenario in particular."""
+    """Yield an item for each unmet condition that concerns no single scenario, such as a missing nightly run."""
     if not subject.known(policy.match):
         option = "--subject commit=…" if policy.match == "commit" else "--digest FILE"
         yield _of_policy("subject-unknown", f"match: {policy.match} needs {option}", remedy=f"pass {option}")
@@ -255,6 +261,7 @@ def _whole_policy(policy: Policy, evidence: Evidence, subject: Subject, *, now: 
 
 
 def _exercise(module: str, policy: Policy, evidence: Evidence) -> str:
+    """Return advice on how to test a module that has not recently been tested with a fault."""
     where = f" in an environment of the class {policy.environment_class}" if policy.environment_class else ""
     defined = evidence.files.defined if evidence.files else ()
     found = next((one for one in defined if any_same([module], one.scenario.modules)), None)
@@ -265,13 +272,17 @@ def _exercise(module: str, policy: Policy, evidence: Evidence) -> str:
 
 
 def _never_deployed(evidence: Evidence, policy: Policy, subject: Subject) -> list[str]:
-    """A result is of the subject if all its binaries are. That leaves binaries of the subject that no result has."""
+    """Return the build's binary digests that none of its runs deployed.
+
+    A result matches the build if all its binaries belong to the build, so the build can still have untested binaries.
+    """
     runs = [run for results in evidence.tested.values() for result in results for run in result.runs]
     deployed = {digest for run in runs for digest in (*run.binaries.values(), *(one.digest for one in run.executables))}
     return [one for one in subject.digests if one not in deployed] if policy.match == "digest" and deployed else []
 
 
 def _missing_nightly(policy: Policy, nightly: Nightly, evidence: Evidence) -> Item:
+    """Build the blocking item for a missing nightly run, with a command to run it manually."""
     when = (
         "the schedule has no past date"
         if evidence.nightly_expected is None
@@ -291,7 +302,7 @@ def _missing_nightly(policy: Policy, nightly: Nightly, evidence: Evidence) -> It
 
 
 def _nightly_context(evidence: Evidence, stated: Mapping[str, str], *, on_trunk: bool) -> RunContext:
-    """How the build was run in the cluster whose nightly is missing, with the paths that the default branch has now."""
+    """Return the options for repeating a missing nightly run in its cluster, with the default branch's current paths."""
     results = [one for held in (evidence.tested, evidence.trail) for ones in held.values() for one in ones]
     file_only = RunContext().with_file(results[0].context.file) if results else RunContext()
     model = next((one for one in results if stated.get("cluster") in (None, cluster_of(one))), None)
@@ -308,7 +319,10 @@ def _nightly_context(evidence: Evidence, stated: Mapping[str, str], *, on_trunk:
 
 
 def _sentence(items: list[Item], blocking: list[Item]) -> str:
-    """A scenario that several requirements select is counted once, with its worst item."""
+    """Summarise a decision in one sentence.
+
+    A scenario that several requirements select is counted once, with its worst item.
+    """
     best_first = sorted(items, key=lambda item: (item.code not in GOOD, item.code == "waived"))
     required = list({item.scenario: item for item in best_first if item.mode == "blocking" and item.scenario}.values())
     if not blocking:
@@ -322,7 +336,7 @@ def _sentence(items: list[Item], blocking: list[Item]) -> str:
 
 
 def _simulated(required: list[Item]) -> str:
-    """A decision that rests on a simulation says so wherever it is read."""
+    """Return the suffix that marks a summary as based on simulated results, or an empty string."""
     count = sum(item.simulated and item.code != "other-class" for item in required)
     if not count:
         return ""
@@ -346,6 +360,7 @@ _WORDS: dict[Code, str] = {
 
 
 def _named(item: Item) -> str:
+    """Return a short phrase that explains why an item blocks the release."""
     if not item.scenario:
         return item.sentence
     if item.simulated and item.code == "other-class":
@@ -360,18 +375,19 @@ def _named(item: Item) -> str:
 
 
 def _untested(items: Iterable[Item], evidence: Evidence) -> tuple[str, ...]:
-    """Blocking scenarios that nobody ever saw fail: whether they would, is not known."""
+    """Return the blocking scenarios that have never failed, and so are not known to be able to fail."""
     names = dict.fromkeys(item.scenario for item in items if item.mode == "blocking" and item.scenario)
     return tuple(name for name in names if name not in evidence.seen_failing)
 
 
 def _limits(evidence: Evidence) -> Iterable[str]:
+    """Yield a note that names the commit that the limits come from, if it is known."""
     if evidence.held_to_git and (files := evidence.files) is not None and files.defined and not files.unknown:
         yield f"the limits come from {files.where}" + (f": {files.why}" if files.why else "")
 
 
 def _unread(evidence: Evidence) -> Iterable[str]:
-    """A decision that did not look at something says so."""
+    """Yield notes on the scenarios that the decision did not require or could not check."""
     if evidence.not_there and not (evidence.files and evidence.files.invalid):
         yield f"not required, because {evidence.belongs} does not have it: {listed(evidence.not_there)}"
     if evidence.unread:
@@ -383,7 +399,7 @@ def _unread(evidence: Evidence) -> Iterable[str]:
 
 
 def _notes(policy: Policy, items: Iterable[Item]) -> tuple[str, ...]:
-    """What the comparisons of this decision can get wrong, together."""
+    """Return a note on the false alarm rates of the decision's comparisons, per objective and overall."""
     compared = {(item.scenario, one.objective) for item in items for one in item.comparisons}
     if policy.regression is None or not compared:
         return ()

@@ -1,7 +1,8 @@
-"""A decision as a value: open or not, why, and what would open it. It is what reports show and what the log keeps. Pure.
+"""The data model of a gate decision: whether the gate is open, why, and what would open it.
 
-Only ``passed`` and ``waived`` are good. ``EVIDENCE`` says that the subject was seen to be bad; every other code that evidence
-is missing. ``schema`` is the version of the JSON document.
+Reports show these values and the log stores them. Only the codes ``passed`` and ``waived`` are good. ``FAILURE_CODES`` mean
+that the build was observed to be bad, and every other code means that evidence is missing. ``schema`` is the version of the
+JSON document.
 """
 
 from __future__ import annotations
@@ -87,7 +88,7 @@ class Comparison(Struct, frozen=True, kw_only=True):
 
     @property
     def blind(self) -> bool:
-        """Whether no result, however bad, could have been blamed."""
+        """Whether there are too few runs to detect a regression, however bad the results are."""
         return self.least > self.level
 
 
@@ -123,6 +124,7 @@ class Item(Struct, frozen=True, kw_only=True):
 
     @property
     def blocks(self) -> bool:
+        """Whether this item keeps the gate closed."""
         return self.mode == "blocking" and self.code not in GOOD
 
 

@@ -1,8 +1,8 @@
-"""Whether a scenario demands less than it did, and in what: ``converge-one-leader, within: 5 s → 60 s``. Pure.
+"""Comparison of two versions of a scenario, to find where one is less strict than the other.
 
-Takes two forms of one scenario; gives every point at which the later one may be passed by a mesh that the earlier one fails.
-``RULES`` holds a rule for each key of each part, so a new key without one is found by a test. Where it cannot be told which of
-two values is harder (another query, another fault), a change counts: that is for people to look at.
+A relaxation is any change that could let a system pass that would fail the stricter version, such as ``converge-one-leader,
+within: 5 s → 60 s``. ``STRICTNESS_RULES`` has a rule for every key, and a test fails for a new key without one. If two values
+cannot be ordered, such as two queries or two faults, any change counts, so that a person reviews it.
 """
 
 from __future__ import annotations
@@ -25,9 +25,10 @@ from meshkit_chaos.slo import Band, Duration, Indicator, Objective
 
 
 class Easing(Struct, frozen=True, kw_only=True):
-    """One point at which less is demanded. ``objective``: whose limit was raised, and nothing else; empty for all the rest.
+    """One way in which a scenario is less strict than required.
 
-    ``limit``: the one that stands, in ns; None: it is about no time. ``missed``: a run surely took longer than that.
+    ``objective``: the objective whose time limit was raised; empty for any other change. ``limit``: the required limit in ns,
+    or None if the change is not about a time. ``missed``: a run certainly exceeded that limit.
     """
 
     sentence: str
@@ -37,20 +38,20 @@ class Easing(Struct, frozen=True, kw_only=True):
 
 
 class Eased(Struct, frozen=True, kw_only=True):
-    """What a build asks less of itself. ``than``: where more is asked, in words."""
+    """The ways in which a build's scenario is less strict. ``than`` describes where the stricter version is."""
 
     than: str
     easings: tuple[Easing, ...]
     file: str = ""
-    """The scenario file that it is about, if several have the id."""
+    """The scenario file concerned, if several files have the scenario's id."""
 
 
 Rule = Callable[[Any, Any], str]
-"""The value as it stands, and another one → how that demands less, in words; empty: it does not."""
+"""A function that describes how a value is less strict than the required one, or returns an empty string."""
 
 
 def easings(stands: m.Scenario, ran: m.Scenario) -> tuple[Easing, ...]:
-    """Every point at which ``ran`` demands less than the scenario as it ``stands``. None: it demands as much, or more."""
+    """Return every way in which ``actual`` is less strict than ``required``. Empty if it is at least as strict."""
     found = [
         Easing(sentence=f"{one.id}, within: {told}", objective=one.id, limit=one.within.ns if one.within else None)
         for one, other in _paired(stands.objectives, ran.objectives, "id")
@@ -61,18 +62,24 @@ def easings(stands: m.Scenario, ran: m.Scenario) -> tuple[Easing, ...]:
 
 
 def environment_easings(stands: EnvironmentDescription, ran: EnvironmentDescription) -> tuple[Easing, ...]:
-    """The same for where it ran: who is a leader, where the numbers come from and how a fault is injected decide as much."""
+    """Return every way in which the environment ``actual`` is less strict than ``required``.
+
+    Role checks, metric sources and the way faults are injected affect a verdict as much as the scenario does.
+    """
     return tuple(Easing(sentence=told) for told in _compared(stands, ran, "environment"))
 
 
 def has_gentler_steps(scenario: m.Scenario, *, than: m.Scenario) -> bool:
-    """Whether a scenario injects other or milder faults. Renaming a step changes nothing."""
+    """Return whether a scenario injects different or milder faults than another. Step ids are ignored."""
     old, new = ([structs.replace(step, id="") for step in _faults(one.steps)] for one in (than, scenario))
     return len(old) > len(new) or any(next(_step(*pair), "") for pair in zip(old, new, strict=False))
 
 
 def _diluted(stands: m.Scenario, ran: m.Scenario) -> Iterator[str]:
-    """A fault that is held longer is harder to bear, but for a share of that time: the same bad spell is less of it."""
+    """Describe the ``stay`` objectives that became easier because faults are held for longer.
+
+    A longer fault is normally stricter, but the same bad period is a smaller share of it.
+    """
     before, after = (sum(step.hold.ns for step in _faults(one.steps) if step.hold is not None) for one in (stands, ran))
     shares = [one.id for one in ran.objectives if one.type.measures == "share" and one.allowed.value]
     if shares and after > before:
@@ -80,6 +87,7 @@ def _diluted(stands: m.Scenario, ran: m.Scenario) -> Iterator[str]:
 
 
 def _faults(steps: Iterable[m.Step]) -> Iterator[m.FaultStep]:
+    """Yield all fault steps, including those nested in repeat and parallel steps."""
     for step in steps:
         if isinstance(step, m.FaultStep):
             yield step
@@ -90,7 +98,10 @@ def _faults(steps: Iterable[m.Step]) -> Iterator[m.FaultStep]:
 
 
 def _compared(old: Any, new: Any, about: str) -> Iterator[str]:
-    """Field by field. Parts of different kinds are not compared further."""
+    """Compare two objects field by field and describe each relaxation, prefixed with ``label``.
+
+    Objects of different types are reported as one change.
+    """
     if type(old) is not type(new):
         yield f"{about}: {_told(old)} → {_told(new)}"
         return
@@ -101,66 +112,74 @@ def _compared(old: Any, new: Any, about: str) -> Iterator[str]:
 
 
 def _paired(old: Iterable[Any], new: Iterable[Any], key: str) -> Iterator[tuple[Any, Any]]:
+    """Pair each old item with the new item that has the same ``key`` attribute, or with None."""
     others = {getattr(one, key): one for one in new}
     return ((one, others.get(getattr(one, key))) for one in old)
 
 
 def _free(old: object, new: object) -> str:
-    """It demands nothing of the mesh, or is judged elsewhere."""
+    """Report no relaxation, for a key that does not affect strictness or is compared elsewhere."""
     del old, new
     return ""
 
 
 def _other(old: object, new: object) -> str:
-    """Which of two is harder cannot be told: any change counts."""
+    """Describe any change as a relaxation, for values that cannot be ordered by strictness."""
     return "" if old == new else f"{_told(old)} → {_told(new)}"
 
 
 def _longer(old: Any, new: Any) -> str:
-    """More of it is easier; none is no limit at all."""
+    """Describe the change if a limit was raised or removed. Otherwise return an empty string."""
     if new is None:
         return "" if old is None else _other(old, new)
     return _other(old, new) if old is not None and new > old else ""
 
 
 def _shorter(old: Any, new: Any) -> str:
-    """Less of it is easier; none is none of it."""
+    """Describe the change if a value was lowered or removed. Otherwise return an empty string."""
     return _other(old, new) if old is not None and (new is None or new < old) else ""
 
 
 def _fewer(old: Any, new: Any) -> str:
-    """What is hit where nothing is said depends on the rest of the target."""
+    """Describe the change if a target's count or share was lowered, added or removed.
+
+    Without the key, the affected members depend on the rest of the target.
+    """
     return _shorter(old, new) if old is not None and new is not None else _other(old, new)
 
 
 def _kept(old: Iterable[Any], new: Iterable[Any]) -> str:
-    """One more is harder, one that is left out is easier."""
+    """Describe the items that were removed from a list. Additional items only make it stricter."""
     there = list(new)
     gone = [one for one in old if one not in there]
     return f"without {', '.join(map(_told, gone))}" if gone else ""
 
 
 def _entries(old: Mapping[str, Any], new: Mapping[str, Any]) -> str:
-    """One more is of no matter to those that were there."""
+    """Describe the entries of a mapping that were changed or removed. Added entries are ignored."""
     changed = [(name, name in new) for name, value in old.items() if new.get(name) != value]
     return ", ".join(f"a different {name}" if present else f"without {name}" for name, present in changed)
 
 
 def _all_there(old: Iterable[Any], new: Iterable[Any]) -> str:
-    """What a member runs is what is under test; how many there are is not."""
+    """Describe the members that were removed.
+
+    The members' commands are ignored because they belong to the build under test, but the number of members does not.
+    """
     gone = [one.name for one, other in _paired(old, new, "name") if other is None]
     return f"without {', '.join(gone)}" if gone else ""
 
 
 def _now(word: str) -> Rule:
-    """One of two words is the easier one."""
+    """Return a rule that reports a relaxation when a setting changes to the value ``lenient``."""
     return lambda old, new: _other(old, new) if new == word else ""
 
 
 def _named(key: str) -> Rule:
-    """Parts with names: each is there, and demands as much."""
+    """Return a rule that matches list items by ``key`` and reports those that were removed or relaxed."""
 
     def rule(old: Iterable[Any], new: Iterable[Any]) -> str:
+        """Describe the list items that were removed or became less strict."""
         told: list[str] = []
         for one, other in _paired(old, new, key):
             name = getattr(one, key)
@@ -171,24 +190,29 @@ def _named(key: str) -> Rule:
 
 
 def _part(old: Any, new: Any) -> str:
+    """Describe the relaxations inside a nested object, or return an empty string."""
     return "; ".join(_compared(old, new, "")) if old != new else ""
 
 
 def _steps(old: tuple[m.Step, ...], new: tuple[m.Step, ...]) -> str:
-    """In their order. One that is put in shifts what is measured after which, so it counts as a change, too."""
+    """Describe the relaxations between two step lists, compared in order.
+
+    An inserted step shifts what is measured after which step, so it counts as a change too.
+    """
     if [one.id for one in old] != [one.id for one in new]:
         return f"{_names(old)} → {_names(new)}"
     return "; ".join(told for one, other in zip(old, new, strict=True) for told in _step(one, other))
 
 
 def _step(old: m.Step, new: m.Step) -> Iterator[str]:
+    """Describe the relaxations between two versions of one step, including its fault parameters."""
     yield from _compared(old, new, old.id)
     if isinstance(old, m.FaultStep) and isinstance(new, m.FaultStep) and old.fault == new.fault:
         yield from (f"{old.id}, {told}" for told in _parameters(old.fault, old.parameters, new.parameters))
 
 
 def _parameters(fault: str, old: Mapping[str, ParameterValue], new: Mapping[str, ParameterValue]) -> Iterator[str]:
-    """The catalogue knows of each parameter whether less or more of it does less harm."""
+    """Describe each changed fault parameter, unless the fault catalogue shows that the new value is harsher."""
     known = {one.name: one for one in CATALOGUE[fault].parameters} if fault in CATALOGUE else {}
     for name in dict.fromkeys((*old, *new)):
         one = known.get(name)
@@ -207,25 +231,26 @@ def _names(steps: tuple[m.Step, ...]) -> str:
 
 
 def _branches(old: tuple[tuple[m.Step, ...], ...], new: tuple[tuple[m.Step, ...], ...]) -> str:
+    """Describe the relaxations between the branches of two parallel steps."""
     if len(old) != len(new):
         return f"{len(old)} → {len(new)}"
     return "; ".join(told for one, other in zip(old, new, strict=True) if (told := _steps(one, other)))
 
 
 def _repeats(old: m.Repeats, new: m.Repeats) -> str:
-    """More failures are let through, or fewer passes are enough."""
+    """Describe the change if the repeat plan tolerates more failures or needs fewer passes."""
     passes = [one.up_to - one.fail_at + 1 for one in (old, new)]
     easier = new.fail_at > old.fail_at or passes[1] < passes[0]
     return f"fails at {old.fail_at} of {old.up_to} → at {new.fail_at} of {new.up_to}" if easier else ""
 
 
 def _band(old: Band, new: Band) -> str:
-    """Whatever is good now was good before: then it is not wider."""
+    """Describe the change if the new threshold accepts a value that the old one did not."""
     return "" if old == new or _inside(new, old) else f"{old} → {new}"
 
 
 def _inside(new: Band, old: Band) -> bool:
-    """Whether every value that the new band holds is in the old one."""
+    """Return whether every value that is good under the new threshold is also good under the old one."""
     if old.comparison == "!=":
         return new.comparison != "!=" and new.assess(old.value) == "bad"
     if new.comparison == "==" or new.upper is not None:
@@ -237,7 +262,7 @@ def _inside(new: Band, old: Band) -> bool:
 
 
 def _told(value: Any) -> str:
-    """A value as people write it."""
+    """Format a scenario value for a human-readable description of a change."""
     if isinstance(value, Duration):
         return say(value.ns)
     if value is None or value == ():
@@ -257,7 +282,7 @@ RULES: Final[dict[type, dict[str, Rule]]] = {
         "id": _free,
         "title": _free,
         "description": _free,
-        "tags": _free,  # labels choose: see ``selecting``
+        "tags": _free,  # labels: see ``scenario_selection``
         "owner": _free,
         "severity": _free,
         "modules": _free,
@@ -269,9 +294,9 @@ RULES: Final[dict[type, dict[str, Rule]]] = {
         "guard_rails": _named("indicator"),
         "rollback": _part,
         "repeats": _repeats,
-        "blast_radius": _free,  # what is over it is refused, never left out
-        "timeout": _free,  # a run that is cut short is no pass
-        "spread": _shorter,  # fewer moments are struck at
+        "blast_radius": _free,  # excess faults are rejected, never skipped
+        "timeout": _free,  # a run that times out does not pass
+        "spread": _shorter,  # a shorter window covers fewer offsets
     },
     m.SteadyState: {"indicators": _kept, "lasting": _shorter, "within": _longer},
     Indicator: {
@@ -289,7 +314,7 @@ RULES: Final[dict[type, dict[str, Rule]]] = {
         "id": _free,
         "form": _other,
         "indicator": _other,
-        "within": _free,  # told by itself, as an override may accept it
+        "within": _free,  # reported separately, because an override may accept it
         "settle": _shorter,
         "onset_within": _shorter,
         "after": _other,
@@ -307,7 +332,7 @@ RULES: Final[dict[type, dict[str, Rule]]] = {
         "fault": _other,
         "target": _part,
         "hold": _shorter,
-        "parameters": _free,  # by the catalogue: see ``_parameters``
+        "parameters": _free,  # see ``_compare_fault_parameters``
         "when": _other,
         "ramp": _other,
         "between": _other,
@@ -322,8 +347,8 @@ RULES: Final[dict[type, dict[str, Rule]]] = {
     m.ParallelStep: {"id": _free, "branches": _branches},
     EnvironmentDescription: {
         **dict.fromkeys(("path", "digest", "name", "logs", "lease", "given"), _free),
-        **dict.fromkeys(("vars", "joined", "env", "secrets", "binaries", "simulated", "tls"), _free),  # the mesh under test
-        **dict.fromkeys(("ready", "stop_within", "lever_timeout"), _free),  # without them, nothing is judged
+        **dict.fromkeys(("vars", "joined", "env", "secrets", "binaries", "simulated", "tls"), _free),  # under test
+        **dict.fromkeys(("ready", "stop_within", "lever_timeout"), _free),  # no verdict without them
         **dict.fromkeys(("network", "clock", "disk", "certificates"), _free),
         "kind": _other,
         "class_name": _other,
@@ -344,7 +369,7 @@ RULES: Final[dict[type, dict[str, Rule]]] = {
         "url": _other,
         "external": _other,
         "job": _other,
-        **dict.fromkeys(("every", "timeout", "names", "exposition"), _free),  # fewer rounds make a time wider, never shorter
+        **dict.fromkeys(("every", "timeout", "names", "exposition"), _free),  # fewer samples only widen an interval
     },
     ClientDescription: {
         "name": _free,
@@ -352,9 +377,9 @@ RULES: Final[dict[type, dict[str, Rule]]] = {
         **dict.fromkeys(("ports", "ready", "user"), _free),
     },
     DependencyDescription: {
-        **dict.fromkeys(("name", "command", "env", "files", "ports", "ready", "user"), _free),  # the mesh under test
+        **dict.fromkeys(("name", "command", "env", "files", "ports", "ready", "user"), _free),  # under test
         "metrics": _other,
     },
     m.RepeatStep: {"id": _free, "times": _shorter, "steps": _steps, "every": _longer, "jitter": _other},
 }
-"""By part and key. What is only ever compared whole (a probe, a ramp, a prerequisite) has no entry."""
+"""The strictness rule for each key, by type. Types that are only compared whole, such as probes, have no entry."""

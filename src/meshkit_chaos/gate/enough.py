@@ -1,4 +1,4 @@
-"""What a comparison lacks where no result, however bad, could be blamed: runs of the build, or earlier ones. Pure."""
+"""An explanation of which runs a comparison needs before it can detect a regression."""
 
 from __future__ import annotations
 
@@ -14,7 +14,10 @@ from meshkit_chaos.judge.phrases import counted, say
 
 
 def what_lacks(comparisons: Sequence[Comparison], own: Sequence[PastScenario], rules: Regression) -> str:
-    """In words, with how many runs would do. ``comparisons``: of one objective, and none of them could blame anything."""
+    """Describe how many more runs of the build, or of the baseline, are needed to detect a regression.
+
+    ``comparisons`` are of one objective, and all of them are underpowered.
+    """
     if not comparisons:
         over = " or ".join(say(window) for window in windows_of(own) if window > 0)
         alike = f" with the same injection window of {over}" if over else ""
@@ -30,6 +33,6 @@ def what_lacks(comparisons: Sequence[Comparison], own: Sequence[PastScenario], r
 
 
 def _sees(level: float, old: int, new: int, rules: Regression) -> bool:
-    """Whether the worst that could happen would be blamed: every new run slower than all others, or every one failed."""
+    """Return whether the worst outcome would be significant: all new runs fail, or are slower than all old runs."""
     failures = new >= rules.minimum_failures and fisher_least(old_failures=0, old_runs=old, new_runs=new) <= level
     return failures or 1 / comb(old + new, new) <= level

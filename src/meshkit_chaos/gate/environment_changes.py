@@ -1,7 +1,8 @@
-"""Compare two versions of an environment file. Pure.
+"""Comparison of two versions of an environment file.
 
-An environment file holds two things: the settings of the system under test, which belong to a build, and the means to measure
-the system and inject faults, which belong to the scenarios. A run for an old build needs the old settings and today's means.
+An environment file holds two things: the settings of the system under test, which belong to a build, and the tooling that
+measures the system and injects faults, which belongs to the scenarios. A run of an old build needs the old settings and the
+current tooling.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ from meshkit_chaos.scenario.environment import EnvironmentDescription
 
 CLASS: Final = "`class`"
 METRIC_NAMES: Final = "`metrics.names`"
-"""With ``CLASS``, the entries of ``missing_means`` that never need a change to the settings of the system."""
+"""Like ``CLASS_KEY``, an entry of ``describe_missing_tooling`` that never requires other system settings."""
 _CAPABILITIES: Final = ("network", "clock", "disk", "certificates", "tls")
 """Keys without which some faults or probes are rejected."""
 
@@ -34,18 +35,19 @@ def changed_settings(own: EnvironmentDescription, other: EnvironmentDescription)
 
 
 def _member_values(environment: EnvironmentDescription, key: str) -> set[object]:
+    """Return the distinct values that the members of an environment have for ``key``."""
     values = (getattr(member, key) for member in environment.members)
     return {frozenset(value.items()) if isinstance(value, dict) else value for value in values}
 
 
 def same_programs(one: EnvironmentDescription, other: EnvironmentDescription) -> bool:
-    """Whether two environments run the same system, whatever its settings."""
+    """Return whether two environments run the same programs, whatever their settings."""
     programs = [{member.command[:1] for member in environment.members} for environment in (one, other)]
     return one.kind == other.kind and programs[0] == programs[1]
 
 
 def missing_means(required: EnvironmentDescription, own: EnvironmentDescription, scenario_text: str) -> tuple[str, ...]:
-    """Describe what ``own`` must take from ``required``, so that a scenario file can run in it and the result counts."""
+    """List the keys that ``own`` must copy from ``required``, so that a scenario file runs and its result counts."""
     missing = list(dict.fromkeys((*_less_strict(required, own), *_less_capable(required, own, scenario_text))))
     if missing:  # the copied keys may refer to these
         for key in ("vars", "joined", "secrets"):
@@ -54,6 +56,7 @@ def missing_means(required: EnvironmentDescription, own: EnvironmentDescription,
 
 
 def _less_strict(required: EnvironmentDescription, own: EnvironmentDescription) -> Iterator[str]:
+    """Yield the environment keys in which ``own`` is less strict than ``required``."""
     keys = {"class_name": "class", "settings": required.kind}
     for field, rule in RULES[EnvironmentDescription].items():
         wanted, present = getattr(required, field), getattr(own, field)
@@ -68,6 +71,7 @@ def _less_strict(required: EnvironmentDescription, own: EnvironmentDescription) 
 
 
 def _less_capable(required: EnvironmentDescription, own: EnvironmentDescription, scenario_text: str) -> Iterator[str]:
+    """Yield the environment keys that the scenario file may need and that ``own`` lacks or sets differently."""
     if not scenario_text:
         return
     yield from (f"`{key}`" for key in _CAPABILITIES if getattr(required, key) and getattr(required, key) != getattr(own, key))

@@ -1,4 +1,7 @@
-"""All that history holds for one decision, asked in a few questions. What comes out is a value: deciding needs no history."""
+"""Collection of all the evidence for one gate decision from the history, in a few queries.
+
+The result is a plain value, so the decision itself needs no access to the history.
+"""
 
 from __future__ import annotations
 
@@ -27,44 +30,48 @@ from meshkit_chaos.scenario.names import any_same
 from meshkit_chaos.slo import Duration
 
 LOOKBACK: Final = Duration.parse("14d")
-"""Invocations and, by digest, results of a subject are found this far back, or as far as the policy's longest ``fresh``."""
+"""How far back invocations, and results matched by digest, are searched, unless a ``fresh`` setting is longer."""
 BY_DIGEST: Final = 30
-"""So many results of each scenario, the newest, are looked at for a digest. Those of a stated commit are all looked at."""
+"""The number of newest results per scenario that are searched for a digest. A commit's results have no limit."""
 FAILURES: Final = 10
-"""And so many failures of each, however old, so that none of the same bytes is buried under newer results of other builds."""
+"""The number of failures read per scenario, however old, so that newer builds cannot hide one."""
 TRAIL: Final = 20
 _WHOLE: Final = 40
-"""Characters of a commit's whole hash."""
 EARLIER: Final = 5
-"""Where history has nothing of a protected branch: so many results of earlier builds say how a scenario usually is."""
+"""The number of earlier results that show a scenario's usual definition if no protected branch has run it."""
 BASELINE_RESULTS: Final = 200
 BASELINE_IN_CLUSTER: Final = 30
 EXERCISED_BY_CLASS: Final = 30
-"""And so many for when a module was last under a fault in an environment of the policy's class."""
+"""The number of results searched for a module's last test with a fault in the policy's environment class."""
 
 
 class SelectedScenarios(Struct, frozen=True, kw_only=True):
-    """One requirement and the scenarios that it came to."""
+    """A requirement and the ids of the scenarios that it selects."""
 
     requirement: Requirement
     scenarios: tuple[str, ...]
 
 
 class Evidence(Struct, frozen=True, kw_only=True):
-    """``tested``: results of the subject by scenario, newest first. ``vanished``: invocations of it that announced a scenario
-    and hold nothing of it, by scenario. ``trail``: the newest results of any subject, of scenarios that may block: it decides
-    nothing and tells since when. ``baseline``: candidates, newest first.
+    """Everything from the history that one gate decision needs. Mappings are by scenario unless noted.
 
-    ``exercised``: by module, when it was last under a fault; None: never. ``nightly``: the instant at which one was expected,
-    whether it came, and the clusters from which it did not.
-    ``seen_failing``: scenarios that failed at least once. ``set_aside``: results of the subject
-    that people marked as invalid. ``simulated``: invocations of the subject in which members were simulated.
-    ``eased``: scenarios of which the subject demands less than is demanded on the protected branch; ``unread``: those whose
-    record, which tells what was demanded, cannot be read. ``against``: failures that
-    it is held to besides. ``nights``: what the last nights said of scenarios that may not fail often. ``names``: what else
-    scenarios were called, of those that were renamed.
-    ``not_there``: scenarios that are not asked for, as ``belongs``, the build's protected branch, does not have them. ``ways``:
-    what helps where a scenario that is asked for may not be there either.
+    ``asked``: the scenarios that each requirement selects. ``tested``: the build's results, newest first. ``vanished``: the
+    build's invocations that announced a scenario but have no result for it. ``set_aside``: the build's results that were marked
+    as invalid. ``simulated``: the build's invocations with simulated members. ``against``: further failures that count against
+    the build.
+
+    ``trail``: the newest results of any build, for scenarios that may block. It affects no outcome, and only shows when a
+    problem began. ``baseline``: the candidates for a comparison, newest first. ``nights``: recent nightly results of scenarios
+    with a limit on failures. ``seen_failing``: the scenarios that have failed at least once. ``names``: the other ids of
+    renamed scenarios.
+
+    ``exercised``: by module, when it was last tested with a fault, or None if never. ``nightly_expected``, ``nightly_came`` and
+    ``nightly_silent``: when the nightly run was due, whether it reported, and which clusters did not.
+
+    ``eased``: the scenarios that are less strict in the build than on the protected branch. ``unread``: the scenarios whose
+    strictness is unknown because their record cannot be read. ``not_there``: the scenarios that are not required because
+    ``belongs``, the build's protected branch, lacks them. ``ways``: the remedy for a required scenario that the branch may lack
+    too.
     """
 
     asked: tuple[SelectedScenarios, ...]
@@ -81,10 +88,10 @@ class Evidence(Struct, frozen=True, kw_only=True):
     simulated: frozenset[str] = frozenset()
     eased: dict[str, Eased] = {}
     weaker: frozenset[tuple[str, str]] = frozenset()
-    """The invocation and scenario of results that tested less than is required. Their runs are not counted."""
+    """The invocation and scenario of each result that was less strict than required. Their runs are not counted."""
     unread: tuple[str, ...] = ()
     held_to_git: bool = False
-    """Whether records were to be compared with the scenarios of a protected branch."""
+    """Whether records are compared with the scenario definitions on a protected branch."""
     against: dict[str, tuple[Against, ...]] = {}
     nights: dict[str, tuple[PastScenario, ...]] = {}
     not_there: tuple[str, ...] = ()
@@ -118,7 +125,7 @@ def gather(
     files: ScenarioFiles | None = None,
     later_labels: LaterLabels = no_later_labels,
 ) -> Evidence:
-    """Ask history for all that a decision about a subject needs."""
+    """Query the history for everything that a decision about a build needs."""
     known = reader.known()
     recent = reader.invocations(since=_horizon(policy, now))
     by_name = _by_commit(reader, subject)
@@ -131,7 +138,7 @@ def gather(
     renamed = other_names((*labelled, *labels, *(one.labels for one in ((*files.renames, *files.on_trunk) if files else ()))))
     labels += (one for one in labelled if one.scenario not in defined)
     failures = [one for one in (*by_commit, *pruned) if one.verdict == "fail"]
-    labels += failures  # taking a tag off undoes no failure
+    labels += failures  # removing a tag cancels no failure
     labels += relabelled_failures(failures, policy, files, results=by_commit, later_labels=later_labels, other_ids=renamed)
     unknown = tuple(name for name in unknown if name not in defined)
     asked = tuple(
@@ -174,12 +181,13 @@ def gather(
 def _on_branch(
     requirement: Requirement, names: tuple[str, ...], files: ScenarioFiles | None, renamed: Mapping[str, tuple[str, ...]]
 ) -> tuple[str, ...]:
-    """Add what the policy selects on its own branch, under the ids that a release branch still has for those scenarios."""
+    """Add the scenarios that a requirement selects on the trunk, under the ids that they have on a release branch."""
     if files is None or not files.on_trunk:
         return names
     own, trunk = ({one.scenario.id for one in defined} for defined in (files.defined, files.on_trunk))
 
     def own_id(name: str) -> str:
+        """Return the id that a trunk scenario has on the build's branch."""
         return name if name in own else next((one for one in renamed.get(name, ()) if one in own - trunk), name)
 
     there = map(own_id, selected(requirement, (one.labels for one in files.on_trunk)))
@@ -188,7 +196,10 @@ def _on_branch(
 
 
 def _lost_shards(results: Sequence[PastScenario], files: ScenarioFiles | None) -> tuple[str, ...]:
-    """A run without shards may have made up for a lost one. Clusters are for the requirements to demand."""
+    """Describe the shards without a result, for scenario files outside git.
+
+    A run without shards makes up for a lost shard. Missing clusters are left to the requirements to check.
+    """
     in_git = {*files.of_build, *(one.file for one in (*files.defined, *files.on_trunk))} if files else set()
     lost = []
     for file in dict.fromkeys(one.context.file for one in results if one.context.file.removeprefix("./") not in in_git):
@@ -201,14 +212,14 @@ def _lost_shards(results: Sequence[PastScenario], files: ScenarioFiles | None) -
 
 
 def tested_branches(evidence: Evidence) -> tuple[str, ...]:
-    """Where the subject was tested, the newest first."""
+    """Return the branches on which the build was tested, most recent first."""
     found = (one for held in (evidence.tested, evidence.set_aside) for results in held.values() for one in results)
     newest = sorted(found, key=lambda one: one.at, reverse=True)
     return tuple(dict.fromkeys(name for one in newest if (name := one.subject.get("branch"))))
 
 
 def _with_others(scenarios: Iterable[str], names: Mapping[str, tuple[str, ...]]) -> tuple[str, ...]:
-    """Scenarios under every name that they had."""
+    """Return the scenario ids together with every other id that those scenarios have had."""
     return tuple(dict.fromkeys(other for name in scenarios for other in (name, *names.get(name, ()))))
 
 
@@ -218,7 +229,10 @@ def _trail(
     tested: dict[str, tuple[PastScenario, ...]],
     asked: tuple[SelectedScenarios, ...],
 ) -> dict[str, tuple[PastScenario, ...]]:
-    """What lay before the newest result of the subject: what came later is no part of how it came to that."""
+    """Load each suspect scenario's results of any build, up to the newest result of this build.
+
+    Later results cannot explain that result, so they are left out.
+    """
     until: dict[int | None, list[str]] = {}
     asks = []
     for name in suspects:
@@ -245,7 +259,7 @@ def _nights(
     *,
     now: int,
 ) -> dict[str, tuple[PastScenario, ...]]:
-    """All that was said since the oldest night in which a failure counts, of scenarios for which one does."""
+    """Load the results of recent nights for the scenarios whose earlier failures can block the build."""
     with_limit = {name for one in asked if one.requirement.failures for name in one.scenarios}
     limits = [one.requirement.failures or LATELY for one in asked if one.scenarios]
     if not limits:
@@ -254,19 +268,20 @@ def _nights(
     pruned = [one for one in reader.pruned_failures() if one.at >= since]
 
     def said(names: Iterable[str], *verdicts: VerdictName) -> dict[str, tuple[PastScenario, ...]]:
+        """Load the recent results with these verdicts, by scenario, including pruned failures and former ids."""
         found = reader.results(
             Ask(scenarios=_with_others(tuple(names), renamed), since=since, verdicts=verdicts, invalidated=True)
         )
         return _by_scenario(one for name in names for one in called(name, (*found, *pruned), (name, *renamed.get(name, ()))))
 
     every = dict.fromkeys(name for one in asked for name in one.scenarios)
-    failed = said(every, "fail")  # most scenarios have no such night, and their passes are never asked for
+    failed = said(every, "fail")  # most scenarios have no failures, so their passes are never loaded
     counting = [name for name in every if name in with_limit or spread(failed.get(name, ()))]
     return said(counting, "pass", "fail") if counting else {}
 
 
 def _by_commit(reader: HistoryReader, subject: Subject) -> tuple[PastScenario, ...]:
-    """Results of the commit, however it was spelt. What is given in short is looked for among all that history has."""
+    """Load the results of the build's commit under any spelling. A short hash is matched against all stored commits."""
     given = subject.commit.lower()
     short = LEAST <= len(given) < _WHOLE and not subject.aliases
     stated = {one.subject.get("commit", "") for one in reader.invocations()} if short else set[str]()
@@ -275,10 +290,10 @@ def _by_commit(reader: HistoryReader, subject: Subject) -> tuple[PastScenario, .
 
 
 def _labelled(reader: HistoryReader, policy: Policy, known: tuple[PastScenario, ...]) -> Iterable[PastScenario]:
-    """Scenarios by the labels that they have on protected branches: no build takes one out of a requirement by itself.
+    """Yield results that show the labels that scenarios have on protected branches.
 
-    Only those are looked up that their newest labels leave out somewhere. Where history has nothing of such a branch, earlier
-    results tell.
+    This stops a build from removing a scenario from a requirement by relabelling it. Only scenarios whose newest labels exclude
+    them from a requirement are looked up. If no protected branch has results, earlier results are used.
     """
     by_label = [one for one in policy.requirements if one.tags or one.modules or one.severity]
     out = tuple(dict.fromkeys(one.scenario for one in known if any(not selected(asked, [one]) for asked in by_label)))
@@ -292,7 +307,10 @@ def _labelled(reader: HistoryReader, policy: Policy, known: tuple[PastScenario, 
 
 
 def _failing(reader: HistoryReader, policy: Policy, scenarios: tuple[str, ...]) -> tuple[PastScenario, ...]:
-    """Failures of each scenario: one tells that it can fail; by digest any of them may be of the subject."""
+    """Load the newest failures of each scenario, from any build.
+
+    One failure shows that a scenario can fail, and any of them may match this build by digest.
+    """
     if not scenarios:
         return ()
     return reader.results(
@@ -301,12 +319,13 @@ def _failing(reader: HistoryReader, policy: Policy, scenarios: tuple[str, ...]) 
 
 
 def _unknown(recent: tuple[PastInvocation, ...], subject: Subject, known: set[str]) -> tuple[str, ...]:
-    """Scenarios that an invocation of the subject announced and that history knows nothing of: their results were lost."""
+    """Return the scenarios that the build's invocations announced, but that have no result at all in the history."""
     announced = (name for one in recent if subject.announced_by(one) for name in one.announced)
     return tuple(dict.fromkeys(name for name in announced if name not in known))
 
 
 def _by_scenario(results: Iterable[PastScenario]) -> dict[str, tuple[PastScenario, ...]]:
+    """Group results by scenario id, newest first."""
     found: dict[str, list[PastScenario]] = {}
     for one in results:
         found.setdefault(one.scenario, []).append(one)
@@ -314,11 +333,13 @@ def _by_scenario(results: Iterable[PastScenario]) -> dict[str, tuple[PastScenari
 
 
 def _plainly_good(results: tuple[PastScenario, ...]) -> bool:
+    """Return whether there are results from a real environment, and all of them passed."""
     real = [one for one in results if not only_simulated(one)]
     return bool(real) and all(one.verdict == "pass" for one in real)
 
 
 def _horizon(policy: Policy, now: int) -> int:
+    """Return the earliest time, in ns, from which the history is searched."""
     return now - max(LOOKBACK.ns, *(one.fresh.ns for one in policy.requirements))
 
 
@@ -332,7 +353,10 @@ def _of_subject(
     scenarios: tuple[str, ...],
     now: int,
 ) -> tuple[PastScenario, ...]:
-    """Results of the subject, those that people invalidated included. One without runs belongs to who announced it."""
+    """Load the build's results, including those marked as invalid.
+
+    A result without runs belongs to the build whose invocation announced it.
+    """
     candidates = {(one.invocation, one.scenario): one for one in by_commit}
     if policy.match == "digest" and scenarios:
         since = _horizon(policy, now)
@@ -352,7 +376,7 @@ def _of_subject(
 def _vanished(
     reader: HistoryReader, subject: Subject, recent: tuple[PastInvocation, ...], *, found: tuple[PastScenario, ...]
 ) -> dict[str, tuple[PastInvocation, ...]]:
-    """What an invocation of the subject announced and history holds no result of, not even that there was none."""
+    """Return, by scenario, the build's invocations that announced the scenario but have no stored result for it."""
     own = {one.invocation for one in found}
     have = {(one.invocation, one.scenario) for one in found}
     gone: dict[str, tuple[PastInvocation, ...]] = {}
@@ -366,7 +390,7 @@ def _vanished(
 
 
 def _elsewhere(reader: HistoryReader, invocation: PastInvocation, scenario: str) -> bool:
-    """Whether the result is there and only not of the subject: its binaries were others."""
+    """Return whether an invocation has a result for a scenario, even one that deployed another build's binaries."""
     held = reader.results(Ask(scenarios=(scenario,), since=invocation.at, before=invocation.at + 1, invalidated=True))
     return any(one.invocation == invocation.invocation for one in held)
 
@@ -380,6 +404,7 @@ def _baseline(
     renamed: Mapping[str, tuple[str, ...]],
     now: int,
 ) -> dict[str, tuple[PastScenario, ...]]:
+    """Load, by scenario, the results of other builds that can serve as the baseline for a regression check."""
     compared = tuple(dict.fromkeys(name for one in asked if one.requirement.regression for name in one.scenarios))
     if policy.regression is None or not compared:
         return {}
@@ -394,7 +419,10 @@ def _baseline(
 
 
 def _exercised(reader: HistoryReader, policy: Policy, known: tuple[PastScenario, ...], *, now: int) -> dict[str, int | None]:
-    """When a scenario about each module last ended with evidence, good or bad. What is still to come is none."""
+    """Return, by module, when a scenario last tested it with a fault and passed or failed.
+
+    Results dated in the future are ignored.
+    """
     found = {}
     for module in policy.exercised_within:
         about = tuple(one.scenario for one in known if any_same([module], one.modules))
@@ -403,7 +431,10 @@ def _exercised(reader: HistoryReader, policy: Policy, known: tuple[PastScenario,
 
 
 def _last_seen(reader: HistoryReader, scenarios: tuple[str, ...], policy: Policy, *, before: int) -> int | None:
-    """Where none of the newest results of a scenario is of an environment that the policy takes, it is not exercised."""
+    """Return when any of the scenarios last injected a fault in an environment that the policy accepts.
+
+    Only the newest results are searched. Returns None if none of them qualifies.
+    """
     wanted = policy.environment_class
     ask = Ask(
         scenarios=scenarios,
@@ -419,7 +450,10 @@ def _last_seen(reader: HistoryReader, scenarios: tuple[str, ...], policy: Policy
 
 
 def _nightlies(reader: HistoryReader, policy: Policy, at: int | None, *, now: int) -> list[PastInvocation]:
-    """The expected one, and later ones: late, by hand, or in the next night, it says as much of the mesh."""
+    """Load the invocations that count as the nightly run that was due at ``due``.
+
+    Later runs count too: a delayed run, a manual run or the next night's run is equally good evidence.
+    """
     if policy.nightly is None or at is None:
         return []
     held = reader.invocations(since=at - SLACK.ns, before=now + SLACK.ns)
@@ -427,4 +461,4 @@ def _nightlies(reader: HistoryReader, policy: Policy, at: int | None, *, now: in
 
 
 SLACK: Final = Duration.parse("5m")
-"""Clocks of a scheduler and a runner differ by less than this."""
+"""The largest expected difference between the clocks of a scheduler and a runner."""

@@ -1,8 +1,8 @@
-"""Exact one-sided tests for a few runs against a few more, and what they can see. Pure, standard library only.
+"""Exact one-sided statistical tests for small samples of runs, and their power. Standard library only.
 
-All give the chance, if old and new runs were exchangeable, of a result at least as bad as the one that was seen. No
-distribution is assumed. Exact tests are conservative: they raise false alarms at most as often as the level says. Under
-drift (a machine that grows slower for every release alike) runs are not exchangeable, and nothing is guaranteed.
+Each test gives the probability of a result at least as bad as the observed one, if old and new runs were exchangeable. No
+distribution is assumed. Exact tests are conservative: their false alarm rate is at most the significance level. Under drift,
+such as a machine that gets slower for all releases, runs are not exchangeable and nothing is guaranteed.
 """
 
 from __future__ import annotations
@@ -16,27 +16,28 @@ from operator import sub
 from typing import Final, NamedTuple
 
 _POWER_OF: Final = 60
-"""Of more new runs, the power of so many is told: it grows little from there, and its cost with the square."""
+"""The most new runs for which power is computed. Beyond this, power grows little and the cost grows quadratically."""
 
 
 class Span(NamedTuple):
-    """A time as an interval in ns. ``hi`` None: right-censored, more than ``lo``."""
+    """A measured time as an interval in ns. If ``hi`` is None, it is right-censored: more than ``lo``."""
 
     lo: int
     hi: int | None
 
 
 class RankTest(NamedTuple):
-    """``p``: of what was seen. ``least``: the smallest p that these numbers can reach, however bad the new runs are."""
+    """The result of a rank test: the observed p-value, and the smallest one that these sample sizes allow."""
 
     p: float
     least: float
 
 
 def fisher(*, old_failures: int, old_runs: int, new_failures: int, new_runs: int) -> float:
-    """One-sided Fisher exact test: that new runs fail more often. The upper tail of the hypergeometric distribution.
+    """Return the p-value of the one-sided Fisher exact test that new runs fail more often than old runs.
 
-    Source: R. A. Fisher, *Statistical Methods for Research Workers* (5th ed., 1934), section 21.02.
+    This is the upper tail of the hypergeometric distribution. Source: R. A. Fisher, *Statistical Methods for Research Workers*
+    (5th ed., 1934), section 21.02.
     """
     failures, runs = old_failures + new_failures, old_runs + new_runs
     most = min(failures, new_runs)
@@ -45,12 +46,12 @@ def fisher(*, old_failures: int, old_runs: int, new_failures: int, new_runs: int
 
 
 def fisher_least(*, old_failures: int, old_runs: int, new_runs: int) -> float:
-    """The p of new runs that all fail: no result is more significant."""
+    """Return the smallest possible p-value of Fisher's test, which is reached if all new runs fail."""
     return fisher(old_failures=old_failures, old_runs=old_runs, new_failures=new_runs, new_runs=new_runs)
 
 
 def fisher_needs(level: float, *, old_failures: int, old_runs: int, new_runs: int) -> int | None:
-    """How many of the new runs must fail for p to be at the level or below; None where not even all are enough."""
+    """Return how many new runs must fail for the p-value to reach ``level``, or None if even all are too few."""
     return next(
         (
             k
@@ -62,7 +63,7 @@ def fisher_needs(level: float, *, old_failures: int, old_runs: int, new_runs: in
 
 
 def fisher_power(needs: int | None, *, new_runs: int, fails: float) -> float:
-    """The chance of at least ``needs`` failures in new runs that each fail with chance ``fails``: a binomial tail."""
+    """Return the probability that at least ``min_failures`` new runs fail, given their failure rate (a binomial tail)."""
     if needs is None:
         return 0.0
     return min(1.0, sum(_binomial(k, new_runs, fails) for k in range(needs, new_runs + 1)))
@@ -73,30 +74,30 @@ def _binomial(k: int, n: int, chance: float) -> float:
         return float(k == n * chance)
     try:
         return comb(n, k) * chance**k * (1 - chance) ** (n - k)
-    except OverflowError:  # from about a thousand runs on, the number of ways fits no float
+    except OverflowError:  # comb() overflows a float from about a thousand runs
         return exp(log(comb(n, k)) + k * log(chance) + (n - k) * log(1 - chance))
 
 
 def surely_longer(one: Span, other: Span) -> bool:
-    """Whether a time is longer than another, wherever in their intervals the two truly lie."""
+    """Return whether the first time is longer than the second, wherever in their intervals the true values lie."""
     if other.hi is None:
         return False
     return one.lo > other.hi or (one.hi is None and one.lo >= other.hi)
 
 
 def sure_wins(old: Sequence[Span], new: Sequence[Span]) -> int:
-    """In how many of the pairs (new, old) the new time is surely longer."""
+    """Count the (new, old) pairs in which the new time is certainly longer."""
     ends = sorted(one.hi for one in old if one.hi is not None)
     return sum(bisect_right(ends, one.lo) if one.hi is None else bisect_left(ends, one.lo) for one in new)
 
 
 def rank_test(old: Sequence[Span], new: Sequence[Span]) -> RankTest:
-    """Exact one-sided rank test that new times are longer. Both must have at least one value.
+    """Run an exact one-sided rank test that the new times are longer. Both samples must be non-empty.
 
-    The statistic is the number of pairs in which the new time is *surely* longer. The true times, whatever they are, win at
-    least as many pairs; so the chance of as many wins without ties is an upper bound of p, for ties, intervals and censored
-    values alike. A longer new time never raises it. Source of the distribution: H. B. Mann and D. R. Whitney, *Annals of
-    Mathematical Statistics* 18 (1947) 50-60; of scoring pairs by what is certain: E. A. Gehan, *Biometrika* 52 (1965) 203-223.
+    The statistic is the number of pairs in which the new time is *certainly* longer. The true times win at least as many pairs,
+    so the probability of that many wins without ties is an upper bound of p, for ties, intervals and censored values alike. A
+    longer new time never raises p. Source of the distribution: H. B. Mann and D. R. Whitney, *Annals of Mathematical
+    Statistics* 18 (1947) 50-60; of scoring pairs by what is certain: E. A. Gehan, *Biometrika* 52 (1965) 203-223.
     """
     counts = _pair_counts(len(old), len(new))
     wins = sure_wins(old, new)
@@ -105,11 +106,11 @@ def rank_test(old: Sequence[Span], new: Sequence[Span]) -> RankTest:
 
 
 def rank_power(level: float, *, old_runs: int, new_runs: int, slower: float) -> float:
-    """The chance that the rank test reaches the level if a new run is slower than an old one with chance ``slower``.
+    """Return the power of the rank test if a new run is slower than an old one with probability ``slower``.
 
-    Exact for times without ties under Lehmann's alternative, in which a new time is as the longest of k old ones and so
-    ``slower = k / (k + 1)``: from the longest time down, the next is a new one with chance ``k a / (k a + b)``, with a new and
-    b old times left. Source: E. L. Lehmann, *Annals of Mathematical Statistics* 24 (1953) 23-43.
+    This is exact for times without ties under Lehmann's alternative, in which a new time is distributed like the longest of k
+    old ones, so ``slower = k / (k + 1)``. From the longest time down, the next is a new one with probability ``k a / (k a +
+    b)``, with a new and b old times left. Source: E. L. Lehmann, *Annals of Mathematical Statistics* 24 (1953) 23-43.
     """
     new_runs = min(new_runs, _POWER_OF)
     least_wins = rank_needs(level, old_runs=old_runs, new_runs=new_runs)
@@ -123,7 +124,10 @@ def rank_power(level: float, *, old_runs: int, new_runs: int, slower: float) -> 
 
 @lru_cache(maxsize=256)
 def rank_needs(level: float, *, old_runs: int, new_runs: int) -> int | None:
-    """How many of the pairs (new, old) the new ones must be slower in, without ties; None where not even all are enough."""
+    """Return in how many (new, old) pairs the new run must be slower for the rank test to reach ``level``.
+
+    Assumes no ties. Returns None if even all pairs are too few.
+    """
     tail, all_of_them = 0, comb(old_runs + new_runs, new_runs)
     counts = _pair_counts(old_runs, new_runs)
     needs = None
@@ -137,9 +141,10 @@ def rank_needs(level: float, *, old_runs: int, new_runs: int) -> int | None:
 
 @lru_cache(maxsize=32)
 def _pair_counts(old_runs: int, new_runs: int) -> tuple[int, ...]:
-    """In how many orders the new ones win 0, 1, 2 … pairs.
+    """Return the number of orderings in which the new runs are slower in 0, 1, 2 … pairs.
 
-    These are the coefficients of the Gaussian binomial: the product of ``(1 - q**(many + i)) / (1 - q**i)``, i from 1 to few.
+    These are the coefficients of the Gaussian binomial: the product of ``(1 - q**(many + i)) / (1 - q**i)``, for i from 1 to
+    few.
     """
     few, many = sorted((old_runs, new_runs))
     counts = [1]
@@ -153,7 +158,7 @@ def _pair_counts(old_runs: int, new_runs: int) -> tuple[int, ...]:
 
 @lru_cache(maxsize=256)
 def _wins_under(k: float, *, old_runs: int, new_runs: int) -> dict[int, float]:
-    """The distribution of won pairs under Lehmann's alternative, from the longest time down."""
+    """Return the probability of each number of slower (new, old) pairs under Lehmann's alternative."""
     states: dict[tuple[int, int], dict[int, float]] = {(new_runs, old_runs): {0: 1.0}}
     for taken in range(old_runs + new_runs):
         nexts: dict[tuple[int, int], dict[int, float]] = {}
@@ -172,6 +177,9 @@ def _wins_under(k: float, *, old_runs: int, new_runs: int) -> dict[int, float]:
 
 
 def median(spans: Sequence[Span], *, upper: bool) -> float:
-    """The median of the intervals' upper or lower ends, infinite where that is censored. The higher or lower of two middles."""
+    """Return the median of the intervals' upper or lower bounds. A censored upper bound counts as infinite.
+
+    With an even count, this is the higher middle value for upper bounds, and the lower one for lower bounds.
+    """
     ends = sorted(float("inf") if (end := span.hi if upper else span.lo) is None else float(end) for span in spans)
     return ends[len(ends) // 2] if upper else ends[(len(ends) - 1) // 2]

@@ -1,7 +1,7 @@
-"""The grammar of ``chaos-gate.yaml`` and ``chaos-overrides.yaml``, version 1: which keys stand where, and what each means.
+"""The grammar of ``chaos-gate.yaml`` and ``chaos-overrides.yaml``, version 1, as pydantic models.
 
-Takes plain values; gives models that mirror the documents, with defaults still open. Refuses what is not in the grammar. The
-descriptions are the source of the JSON Schemas and of the reference.
+The models mirror the YAML files, leave defaults unset, and reject anything outside the grammar. Their descriptions are the
+source of the JSON Schemas and of the reference.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 
 
 def instant_ns(text: str) -> int:
-    """A day (its start, UTC) or an instant with its zone, as wall-clock ns. Raises ValueError."""
+    """Parse a date (midnight UTC) or a time with its zone into ns since the epoch. Raises ValueError."""
     if not _DAY_OR_INSTANT.fullmatch(text):
         raise ValueError(f"{text!r} is not a valid time; expected a date such as 2026-12-01, or 2026-12-01T18:00:00Z")
     when = datetime.fromisoformat(text)
@@ -59,6 +59,7 @@ def instant_ns(text: str) -> int:
 
 
 def _instant(value: Any) -> int:
+    """Convert a date or time string to ns since the epoch, or raise a pydantic validation error."""
     if not isinstance(value, str):
         raise PydanticCustomError("quantity", "{said}", {"said": f"expected a date or time, got {told(value)}", "hint": ""})
     try:
@@ -213,7 +214,7 @@ class RequirementText(Strict):
 
 
 class GateText(Strict):
-    """What must be known of a subject before it may be released."""
+    """The gate policy: the evidence that a build needs before it may be released."""
 
     version: Version = needed("The version of the file format.", examples=[1])
     match: Match | None = key(

@@ -1,8 +1,8 @@
-"""One required scenario against the evidence: what the subject's results say, and what would open the gate. Pure.
+"""Evaluation of one required scenario: whether the build's results satisfy it, and what would open the gate.
 
-Every failure of the subject counts, however old: a later success does not erase it. Other results that are no pass are made
-up for by a newer pass, but not where the subject is compared with earlier releases: there each result of it counts. The newest
-result must be a pass, and fresh, and enough runs must have passed. Nothing that was announced may be gone from history.
+Every failure of the build counts, however old, and a later pass does not erase it. A newer pass replaces undecided results,
+except when the build is compared with earlier releases, where every result counts. The newest result must be a fresh pass,
+enough runs must have passed, and no announced result may be missing from the history.
 """
 
 from __future__ import annotations
@@ -61,7 +61,7 @@ _AGAIN: Final = "run it for this build, and import the results"
 
 
 def judged(about: RequiredScenario, evidence: Evidence, policy: Policy) -> Item:
-    """The item of one required scenario."""
+    """Run all checks on one required scenario and return its decision item."""
     item = (_failed(about) if about.against else None) or _absent(about) or _failed(about) or _undecided(about)
     item = item or _unproven(about) or _less_demanded(about) or _other_file(about) or _each_file(about)
     item = item or too_often(about, policy)
@@ -80,6 +80,7 @@ def judged(about: RequiredScenario, evidence: Evidence, policy: Policy) -> Item:
 def _replaced(
     item: Item, about: RequiredScenario, newest: PastScenario | None, *, first_bad: Sighting | None, last_good: Sighting | None
 ) -> Item:
+    """Complete an item with the newest result's details, the failure streak, and notes on invalid or simulated runs."""
     simulated = any(one.simulated for one in about.own)
     return structs.replace(
         item,
@@ -96,7 +97,7 @@ def _replaced(
 
 
 def _set_aside(about: RequiredScenario) -> tuple[str, ...]:
-    """What people marked as invalid was seen all the same: whoever reads the decision is told of it, and why."""
+    """Return a note on the build's results that are ignored because runs were marked as invalid, with the reasons."""
     harmless = [result for result in about.set_aside if result not in about.every]
     reasons = {run.invalidated: None for result in harmless for run in result.runs if run.invalidated}
     if not reasons:
@@ -107,7 +108,7 @@ def _set_aside(about: RequiredScenario) -> tuple[str, ...]:
 
 
 def _absent(about: RequiredScenario) -> Item | None:
-    """No result of this subject in this class at all, or one that was announced is gone from history."""
+    """Return an item if the build has no result in the required class, or an announced result is missing."""
     if about.vanished:
         gone = max(one.at for one in about.vanished)
         sentence = f"it was scheduled at {minute(gone)}, but the history has no result for it"
@@ -143,7 +144,7 @@ def _absent(about: RequiredScenario) -> Item | None:
 
 
 def _doubtful_pass(about: RequiredScenario) -> Item | None:
-    """A pass that was recorded for the build, but may have tested another one."""
+    """Return an item if a pass was recorded for the build, but may have tested another build."""
     if about.misplaced:
         return _run_first(about, "other-subject", about.misplaced, "run it in a checkout of this build, and import the results")
     if about.unpinned is None:
@@ -154,6 +155,10 @@ def _doubtful_pass(about: RequiredScenario) -> Item | None:
 
 
 def _other_class(about: RequiredScenario, sentence: str, *, lacks_suffix: bool) -> Item:
+    """Build the item for a scenario that ran in the wrong environment class.
+
+    ``lacks_suffix``: the policy's class name only lacks the ``-*`` suffix.
+    """
     wanted = about.requirement.environment_class
     if lacks_suffix:
         return item_of(about, "other-class", sentence, remedy=f"write `environment_class: {wanted}-*` in the policy")
@@ -169,7 +174,10 @@ def _other_class(about: RequiredScenario, sentence: str, *, lacks_suffix: bool) 
 
 
 def _run_first(about: RequiredScenario, code: Code, sentence: str, remedy: str) -> Item:
-    """The build may be older than the scenario, so the command fetches the scenario file first."""
+    """Build an item whose remedy is to run the scenario for this build for the first time.
+
+    The build may be older than the scenario, so the command fetches the scenario file first.
+    """
     if about.way:
         return item_of(about, code, sentence, remedy=about.way)
     commands = [defined_command(about, name) for name in about.requirement.clusters if was_run_in(about, name)]
@@ -190,11 +198,15 @@ def _run_first(about: RequiredScenario, code: Code, sentence: str, remedy: str) 
 def _run_again(
     about: RequiredScenario, code: Code, sentence: str, *, remedy: str = _AGAIN, verdict: VerdictName | None = None
 ) -> Item:
+    """Build an item whose remedy includes the command that runs the scenario again."""
     return item_of(about, code, sentence, remedy=remedy, commands=[rerun_command(about)], verdict=verdict)
 
 
 def _simulated(about: RequiredScenario, rehearsed: tuple[PastScenario, ...]) -> Item:
-    """Only a simulation ran it, and what that said is told: it shows those who try a policy what it would do."""
+    """Build the item for a scenario that ran only in a simulated environment.
+
+    A note gives the simulated outcome, so that users who try out a policy can see what it would do.
+    """
     accepting = replace(about, requirement=structs.replace(about.requirement, simulated=True), own=rehearsed)
     would = _failed(accepting) or _undecided(accepting) or _unproven(accepting) or _less_demanded(accepting)
     said = f"the simulated result: {would.code}, {would.sentence}" if would is not None else "the simulated run passed"
@@ -208,7 +220,7 @@ def _simulated(about: RequiredScenario, rehearsed: tuple[PastScenario, ...]) -> 
 
 
 def _failed(about: RequiredScenario) -> Item | None:
-    """Any failure of the subject that nobody accepted, whenever it was."""
+    """Return an item if the build has a failure, however old, that no override accepts."""
     held = ((one.result, f"{one.why}: ") for one in about.against)
     for result, why in (*((one, "") for one in about.own), *held):
         bad = [name for name in about.wanted(result) if result.objectives.get(name) == "fail" and name not in about.waivers]
@@ -229,7 +241,7 @@ def _failed(about: RequiredScenario) -> Item | None:
 
 
 def _without_evidence(about: RequiredScenario, objectives: list[str]) -> PastScenario | None:
-    """A cluster's newest result, if it measured nothing that an override could accept."""
+    """Return an undecided result that measured nothing that an override could accept, if there is one."""
     undecided = (one for one in about.every if one.verdict not in ("pass", "fail"))
     runs = (
         (one, run) for one in undecided for name in objectives for run, seen in missed((one,), name) if not timed(run, seen)
@@ -238,26 +250,29 @@ def _without_evidence(about: RequiredScenario, objectives: list[str]) -> PastSce
 
 
 def _interrupted(about: RequiredScenario) -> PastScenario | None:
-    """A result whose options to repeat, if a failed run did not complete and the scenario has not run since."""
+    """Return a result whose options to reuse, if a failed run was interrupted and the scenario has not run since."""
     waiting = (one for one in about.every if any(run.verdict == "fail" and not about.can_accept(run) for run in one.runs))
     found = next(waiting, None)
     return found if found is None or found in about.own else about.newest
 
 
 def _too_old(about: RequiredScenario) -> PastScenario | None:
-    """The newest result, if it is stale. The run that replaces it may take longer than an override written now accepts."""
+    """Return the newest result if it is stale.
+
+    The run that replaces it may take longer than an override written now would accept.
+    """
     newest = about.newest
     return newest if newest is not None and about.now - newest.at > about.requirement.fresh.ns else None
 
 
 def _accepting_commands(about: RequiredScenario) -> list[str]:
-    """Accept every objective that the build missed in any result, so that one round of approvals is enough."""
+    """Return override commands for every objective that the build failed, so that one round of approvals is enough."""
     failed = (name for one in about.every for name in about.wanted(one) if one.objectives.get(name) == "fail")
     return override_commands(about, [name for name in dict.fromkeys(failed) if name not in about.waivers])
 
 
 def _told(result: PastScenario, bad: Iterable[str]) -> str:
-    """What failed, in the words of the slowest run that failed."""
+    """Describe the failed objectives of a result, quoting the slowest failed run."""
     names = list(bad)
     for name in names:
         found = (objective_of(run, name) for run in result.runs)
@@ -269,7 +284,7 @@ def _told(result: PastScenario, bad: Iterable[str]) -> str:
 
 
 def _undecided(about: RequiredScenario) -> Item | None:
-    """The newest result is no pass: it lacks an objective, decided nothing, was refused, or left nothing."""
+    """Return an item if the newest result is no pass: it lacks an objective, is undecided, or has no runs."""
     result = about.newest
     if result is None or good(about, result):
         return None
@@ -302,7 +317,7 @@ def _undecided(about: RequiredScenario) -> Item | None:
 
 
 def _unproven(about: RequiredScenario) -> Item | None:
-    """The newest result is a pass, and it is too old, or too few runs of it are."""
+    """Return an item if the newest pass is too old, or too few recent runs passed."""
     result = about.newest
     assert result is not None
     limit = about.requirement.fresh
@@ -315,7 +330,7 @@ def _unproven(about: RequiredScenario) -> Item | None:
         sentence = f"{what}; at most {limit} is allowed"
         return _run_again(about, "stale", sentence, verdict="pass" if whole_pass else result.verdict)
     fresh = [one for one in about.standing if _fresh(about, one) and good(about, one)]
-    weaker = frozenset() if _less_demanded(about) else about.weaker  # that item comes next, and explains more
+    weaker = frozenset() if _less_demanded(about) else about.weaker  # that check comes next, and explains more
     counting = [one for one in fresh if one.invocation not in weaker]
     passed = sum(_counts(about, run) for one in counting for run in one.runs)
     if passed < about.requirement.runs:
@@ -329,7 +344,10 @@ def _unproven(about: RequiredScenario) -> Item | None:
 
 
 def _other_file(about: RequiredScenario) -> Item | None:
-    """Two files can have different scenarios of one id. A glob, a tag or a module selects both."""
+    """Return an item if another file has a different scenario with the same id, which did not run.
+
+    A glob, a tag or a module selects both scenarios.
+    """
     if len(about.variants) < 2 or about.scenario in named(about.requirement):
         return None
     if not all(one.context.settings for one in about.own if one.runs):  # an earlier version did not index the file
@@ -338,6 +356,7 @@ def _other_file(about: RequiredScenario) -> Item | None:
     ran = [(one, result.context) for one in about.variants for result in passed if one.produced(result)]
 
     def covered(wanted: Defined) -> bool:
+        """Return whether a passing run was at least as strict as this version of the scenario."""
         others = {one.environment for one in about.variants} - {wanted.environment}
         alike = (one for one, context in ran if (context.environment or one.environment) not in others)
         return any(not easings(wanted.scenario, one.scenario) for one in alike)
@@ -359,7 +378,10 @@ def _other_file(about: RequiredScenario) -> Item | None:
 
 
 def _each_file(about: RequiredScenario) -> Item | None:
-    """A pass of one file does not make up for a stale or undecided result of another file with the same id."""
+    """Return an item if any of the files that share the scenario's id has a stale or undecided result.
+
+    A pass from one file does not make up for another file.
+    """
     if about.scenario in named(about.requirement):
         return None
     variants = {one.file: one for one in about.variants}
@@ -371,7 +393,10 @@ def _each_file(about: RequiredScenario) -> Item | None:
 
 
 def _each_file_in_each_cluster(about: RequiredScenario) -> Item | None:
-    """Clusters may each have a file of their own. Otherwise, each cluster must pass the scenario of each file."""
+    """Return an item if a required cluster did not pass the scenario of each file that has its id.
+
+    Clusters that each have a file of their own are exempt from the other files.
+    """
     if about.scenario in named(about.requirement):
         return None
     variants = {one.file: one for one in about.variants}
@@ -392,7 +417,10 @@ def _each_file_in_each_cluster(about: RequiredScenario) -> Item | None:
 
 
 def _lacking_clusters(about: RequiredScenario) -> dict[str, Item]:
-    """A pass in one cluster does not make up for another whose job never ended, or proved nothing."""
+    """Return an item for each required cluster that has no sufficient pass.
+
+    A pass in one cluster does not make up for another cluster whose job never finished or was inconclusive.
+    """
     lacking: dict[str, Item] = {}
     own = by_cluster(about.own)
     for cluster in about.requirement.clusters:
@@ -407,6 +435,7 @@ def _lacking_clusters(about: RequiredScenario) -> dict[str, Item]:
 
 
 def _not_in_each_cluster(about: RequiredScenario, lacking: dict[str, Item]) -> Item:
+    """Combine the items of the clusters without a pass into one item."""
     first, *others = lacking
     more = f"; no pass from {listed(others)} either" if others else ""
     unnamed = sorted(set(map(cluster_of, about.own)) - {"", *about.requirement.clusters})
@@ -420,7 +449,10 @@ def _not_in_each_cluster(about: RequiredScenario, lacking: dict[str, Item]) -> I
 
 
 def _from_the_future(about: RequiredScenario, result: PastScenario) -> Item:
-    """It stays the newest until its instant has come, however often it is run again; so it has to be set aside."""
+    """Build the item for a result that is dated in the future.
+
+    Such a result stays the newest until its time arrives, however often the scenario runs, so it must be marked as invalid.
+    """
     runs = [run.run for run in result.runs if not run.invalidated]
     marks = [f"meshkit-chaos history invalidate {run} --reason 'the clock was ahead'" for run in runs]
     remedy = "correct the clock of the machine that ran it, run it again there, and mark this result as invalid"
@@ -432,7 +464,10 @@ def _from_the_future(about: RequiredScenario, result: PastScenario) -> Item:
 
 
 def _less_demanded(about: RequiredScenario) -> Item | None:
-    """It passed, but of less than is demanded on the protected branch. A longer time may be accepted like any other."""
+    """Return an item if the build passed a less strict scenario than the protected branch defines.
+
+    An override can accept a time beyond the protected branch's limit, like any other time.
+    """
     accepted = {*about.waivers, *about.standby}
     eased = about.eased.easings if about.eased is not None else ()
     if about.eased is None or all(one.objective in accepted for one in eased):
@@ -452,11 +487,12 @@ def _less_demanded(about: RequiredScenario) -> Item | None:
 
 
 def _fresh(about: RequiredScenario, result: PastScenario) -> bool:
+    """Return whether a result is recent enough for the requirement, and not dated in the future."""
     return -SLACK.ns <= about.now - result.at <= about.requirement.fresh.ns
 
 
 def _counts(about: RequiredScenario, run: PastRun) -> bool:
-    """Whether a run is among those that passed: all that is wanted of it did, or was accepted."""
+    """Return whether a run completed, and each required objective passed or is accepted by an override."""
     if not whole(run):
         return False
     names = about.requirement.objectives or tuple(one.name for one in run.objectives if not one.informational)
@@ -466,7 +502,7 @@ def _counts(about: RequiredScenario, run: PastRun) -> bool:
 
 
 def _compared(about: RequiredScenario, evidence: Evidence, policy: Policy) -> Item:
-    """All limits are kept: what is left is whether it is worse than earlier releases."""
+    """Return the item for a scenario that met its limits, after any required comparison with earlier releases."""
     result = about.newest
     assert result is not None
     used = [name for name in about.wanted(result) if name in about.waivers]
@@ -487,7 +523,7 @@ def _compared(about: RequiredScenario, evidence: Evidence, policy: Policy) -> It
 
 
 def _longer_accepted(base: Item, about: RequiredScenario, eased: Eased) -> Item:
-    """A time beyond the limit of the protected branch passed by the build's own, and somebody accepted it."""
+    """Mark an item as waived, because overrides accept times that exceed the protected branch's limits."""
     fresh = [entry for name, entry in about.standby.items() if any(one.objective == name for one in eased.easings)]
     accepted_by = "; ".join(f"{entry.objective} {entry.accept}, by {entry.approver}" for entry in fresh)
     sentence = f"over its limit {eased.than}, but accepted by override: {accepted_by}" if fresh else base.sentence
@@ -495,6 +531,7 @@ def _longer_accepted(base: Item, about: RequiredScenario, eased: Eased) -> Item:
 
 
 def _passed(about: RequiredScenario, result: PastScenario, used: list[str]) -> Item:
+    """Build the item for a scenario that passed, or whose ``waived`` objectives are accepted by overrides."""
     flaky = ("flaky: some of its runs failed, but few enough for its `repeats` setting",) if result.flaky else ()
     if used:
         accepted = "; ".join(f"{name} {about.waivers[name].accept}, by {about.waivers[name].approver}" for name in used)
@@ -507,6 +544,7 @@ def _passed(about: RequiredScenario, result: PastScenario, used: list[str]) -> I
 
 
 def _verdict_of(base: Item, about: RequiredScenario, policy: Policy, *, found: dict[str, ComparedObjective]) -> Item:
+    """Update a passing item with the release comparisons: a regression, a waiver, a missing baseline or a note."""
     assert policy.regression is not None
     every = tuple(one for told in found.values() for one in told.comparisons)
     accepted = {one.objective: entry for one in every if one.worse and (entry := _accepting(about, one)) is not None}
@@ -539,7 +577,10 @@ def _verdict_of(base: Item, about: RequiredScenario, policy: Policy, *, found: d
 
 
 def _accepting(about: RequiredScenario, one: Comparison) -> Override | None:
-    """The override that accepts a comparison: a time that is accepted may be slower than before, and failures more often."""
+    """Return the override that accepts a regression, if any.
+
+    An accepted time covers a slowdown, and an accepted number of failed runs covers a higher failure rate.
+    """
     entry = about.waivers.get(one.objective) or about.standby.get(one.objective)
     fits = entry is not None and (entry.accept.within is not None) == (one.kind == "time")
     return entry if fits else None

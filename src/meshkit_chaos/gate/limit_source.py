@@ -1,7 +1,7 @@
-"""Which commit sets the limits for a build, and with them the scenarios that it must pass.
+"""Selection of the commit whose scenario files set a build's limits and required scenarios.
 
-Only the policy's own branch and the branches that the policy lists are reviewed, so only they may set limits. Anybody can
-create a branch that is named like a release branch. Such a branch is held to the limits at the point where it forked.
+Only the policy's own branch and the branches that the policy lists are reviewed, so only they may set limits. Anyone can create
+a branch that is named like a release branch, so such a branch keeps the limits from the point where it forked.
 """
 
 from __future__ import annotations
@@ -28,10 +28,10 @@ _SHALLOW: Final = UnknownLimits(
 
 
 class LimitSource(Struct, frozen=True, kw_only=True):
-    """``ref`` names ``commit``, and ``why`` explains the choice.
+    """The commit whose scenario files set a build's limits. ``ref`` names ``commit``, and ``why`` explains the choice.
 
-    The commit ``additions`` may add scenarios, except those that it inherited from the commit ``fork``. ``base``: the commit
-    of an unlisted release branch on which an unmerged build was made. Its additions come first. ``unlisted`` names that branch.
+    The commit ``additions`` may add scenarios, except those that it inherited from the commit ``fork``. ``base``: the commit of
+    an unlisted release branch on which an unmerged build was made. Its additions come first. ``unlisted`` names that branch.
     ``unknown``: the commit is only a stand-in, because the right one cannot be read.
     """
 
@@ -46,7 +46,10 @@ class LimitSource(Struct, frozen=True, kw_only=True):
 
 
 def limit_source(policy: Policy, policy_ref: str, *, branch: str, commit: str, folder: Path) -> LimitSource:
-    """``branch`` is the build's branch. ``commit`` is its full hash, or empty if git does not know it."""
+    """Determine which commit's scenario files set the limits for a build.
+
+    ``branch`` is the build's branch. ``commit`` is the build's full hash, or empty if git does not know it.
+    """
     trunk = _reviewed(policy_ref, full_hash(policy_ref, folder), commit, folder)
     if trunk.additions:
         why = "the build is not merged there, and this clone has no release branch that contains it"
@@ -78,13 +81,19 @@ def limit_source(policy: Policy, policy_ref: str, *, branch: str, commit: str, f
 
 
 def _reviewed(ref: str, tip: str, commit: str, folder: Path) -> LimitSource:
-    """The tip of a reviewed branch. A build that is not merged there also answers for the scenarios that it added."""
+    """Return the tip of a reviewed branch as the source of limits.
+
+    A build that is not merged into that branch must also pass the scenarios that it added.
+    """
     fork = git_text(folder, "merge-base", tip, commit) if commit else ""
     return LimitSource(ref=ref, commit=tip, additions="" if fork == commit else commit, fork=fork)
 
 
 def _with_own_scenarios(trunk: LimitSource, commit: str, folder: Path) -> LimitSource:
-    """A commit that was merged from an unknown branch may be a hotfix, so the scenarios in its own files stay required."""
+    """Extend the source with the build's own scenarios, if the build was merged from an unknown branch.
+
+    Such a commit may be a hotfix, so the scenarios in its own files stay required.
+    """
     if not commit or trunk.fork != commit or _fork_point(trunk.commit, commit, folder) == commit:
         return trunk
     why = "the build was merged from another branch, so the scenarios in its own files are required too"
@@ -92,6 +101,7 @@ def _with_own_scenarios(trunk: LimitSource, commit: str, folder: Path) -> LimitS
 
 
 def _unfetched(ref: str, branch: str) -> UnknownLimits:
+    """Explain that the clone lacks the build's branch, with the command that fetches it."""
     remote = ref.removesuffix(branch).rstrip("/")
     source, target = (f"+{branch}", f"refs/remotes/{ref}") if remote else (branch, branch)
     fetch = shlex.join(["git", "fetch", remote or "origin", f"{source}:{target}"])
@@ -130,7 +140,10 @@ def unfetched_commit(stated: str, policy_ref: str, folder: Path, *, tested: Iter
 
 
 def placed(subject: Subject, policy: Policy, policy_ref: str) -> Subject:
-    """The subject with where git has its commit: a hotfix belongs to its release branch, whatever its runs say."""
+    """Return the subject with its release branches, fork date and merge state, according to git.
+
+    A hotfix belongs to its release branch, whatever branch its runs name.
+    """
     folder, commit = Path(policy.folder), next(iter(subject.aliases), "")
     fork = git_text(folder, "merge-base", "--end-of-options", policy_ref, commit) if commit else ""
     if not fork:
@@ -142,10 +155,14 @@ def placed(subject: Subject, policy: Policy, policy_ref: str) -> Subject:
 
 
 def _merged(subject: Subject, policy: Policy, policy_ref: str, commit: str, folder: Path) -> Subject:
-    """A commit of the trunk still belongs to the release branch on which it was made, or on top of which."""
+    """Return the subject with the branch details of a commit that is merged into the trunk.
+
+    Such a commit still belongs to the release branch on which, or on top of which, it was made.
+    """
     fork = _fork_point(full_hash(policy_ref, folder), commit, folder)
 
     def made_on(names: Iterable[str]) -> tuple[str, ...]:
+        """Keep the branches on which, or on top of which, the commit was made."""
         tips = {name: _branch_beside(policy_ref, name, folder)[1] for name in names}
         shared = {name: git_text(folder, "merge-base", commit, tip) for name, tip in tips.items()}
         return tuple(name for name, base in shared.items() if _fork_point(tips[name], base, folder) == base)
@@ -159,7 +176,7 @@ def _merged(subject: Subject, policy: Policy, policy_ref: str, commit: str, fold
 
 
 def _release_branches(policy: Policy, policy_ref: str, commit: str, folder: Path) -> tuple[str, ...]:
-    """The release branches that contain a commit, the reviewed ones first."""
+    """Return the release branches that contain a commit, reviewed ones first."""
     place = _place_of_branches(policy_ref, folder)
     refs = git_text(folder, "for-each-ref", "--format=%(refname)", "--contains", commit, place).splitlines()
     names = (ref.removeprefix(place) for ref in refs)
@@ -168,7 +185,7 @@ def _release_branches(policy: Policy, policy_ref: str, commit: str, folder: Path
 
 
 def _bases(policy: Policy, policy_ref: str, commit: str, fork: str, folder: Path) -> tuple[str, ...]:
-    """The release branches on which an unmerged hotfix was made: those that share the most history with it."""
+    """Return the release branches on which an unmerged hotfix was made: those that share the most history with it."""
     bases = {}
     for name in _release_branches(policy, policy_ref, fork, folder):
         if (base := git_text(folder, "merge-base", commit, _branch_beside(policy_ref, name, folder)[1])) != fork:
@@ -178,12 +195,12 @@ def _bases(policy: Policy, policy_ref: str, commit: str, fork: str, folder: Path
 
 
 def _is_based_on(commit: str, tip: str, fork: str, folder: Path) -> bool:
-    """Whether a commit has commits of a release branch, and no newer commit of the trunk than that branch has."""
+    """Return whether a commit contains commits of a release branch, and no newer trunk commit than that branch has."""
     return bool(fork) and _is_ancestor(fork, tip, folder) and git_text(folder, "merge-base", commit, tip) != fork
 
 
 def own_branch(policy_ref: str | None, folder: Path) -> str:
-    """The remote branch that the policy is read from, or else the remote's default branch. Empty if neither is known."""
+    """Return the remote branch that the policy is read from, or else the remote's default branch. Empty if unknown."""
     for ref in filter(None, (policy_ref, "refs/remotes/origin/HEAD")):
         name = git_text(folder, "rev-parse", "--verify", "--quiet", "--symbolic-full-name", "--end-of-options", ref)
         if name.startswith("refs/remotes/"):
@@ -192,13 +209,13 @@ def own_branch(policy_ref: str | None, folder: Path) -> str:
 
 
 def _branch_beside(policy_ref: str, branch: str, folder: Path) -> tuple[str, str]:
-    """The name and the tip of a branch in the place of the policy's ref: ``origin/release/1.1`` beside ``origin/main``."""
+    """Return the name and tip of a branch on the policy ref's remote: ``origin/release/1.1`` for ``origin/main``."""
     ref = _place_of_branches(policy_ref, folder) + branch
     return ref.split("/", 2)[2], full_hash(ref, folder)
 
 
 def _place_of_branches(policy_ref: str, folder: Path) -> str:
-    """Such as ``refs/remotes/origin/``."""
+    """Return the prefix of the branch refs next to the policy's ref, such as ``refs/remotes/origin/``."""
     full = git_text(folder, "rev-parse", "--verify", "--quiet", "--symbolic-full-name", "--end-of-options", policy_ref)
     if full.startswith("refs/heads/"):
         return "refs/heads/"
@@ -206,7 +223,10 @@ def _place_of_branches(policy_ref: str, folder: Path) -> str:
 
 
 def _fork_point(trunk: str, commit: str, folder: Path) -> str:
-    """The newest ancestor that was once the tip of the trunk. After a merge back, the merge base is the build's own commit."""
+    """Return the newest ancestor of a commit that was once the tip of the trunk.
+
+    The merge base will not do: after a merge back into the trunk, it is the build's own commit.
+    """
     since = git_text(folder, "rev-list", "--first-parent", trunk, f"^{commit}").split()
     return full_hash(f"{since[-1]}^", folder) if since else git_text(folder, "merge-base", trunk, commit)
 

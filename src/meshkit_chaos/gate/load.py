@@ -1,7 +1,7 @@
-"""``chaos-gate.yaml`` and ``chaos-overrides.yaml`` to frozen values: the one way in.
+"""Parsing and linting of ``chaos-gate.yaml`` and ``chaos-overrides.yaml`` into frozen values.
 
-Takes the bytes of a document and the path to name in messages; gives the value, or every problem at once (and, with the value,
-the warnings). Pure: whoever calls reads the file and, for what has expired, the clock.
+Each loader takes a file's bytes and the path to show in messages. It returns the value with its warnings, or all problems at
+once. The caller reads the file and, to detect expired overrides, the clock.
 """
 
 from __future__ import annotations
@@ -59,7 +59,7 @@ _RECORDED_CLASS: Final = re.compile(r"-[0-9a-f]{8}$")
 
 
 def load_policy(data: bytes, *, path: str, labels: Labels | None = None) -> Loaded[Policy]:
-    """Read a gate's policy. ``labels``: those of the scenarios that it is about, where they are known."""
+    """Parse and lint a gate policy. ``labels``: the tags and modules of the scenarios, if they are known."""
     composed = compose(data, path=path)
     if composed.root is None:
         return loaded(None, composed.problems)
@@ -87,7 +87,8 @@ def _policy(text: GateText, *, path: str, digest: str) -> Policy:
 
 
 def _requirement(text: RequirementText, around: GateText) -> Requirement:
-    common = filled(Requirement, around, id=text.id)  # for those that do not say it themselves
+    """Build a requirement, taking unset keys from the policy's top-level defaults."""
+    common = filled(Requirement, around, id=text.id)  # the policy's top-level defaults
     seldom = text.failures or around.failures
     return filled(
         Requirement,
@@ -115,6 +116,7 @@ def _regression(text: RegressionText) -> Regression:
 
 
 def _lint_policy(text: GateText, policy: Policy, *, at: At) -> None:
+    """Report mistakes in a policy, such as duplicate ids or a requirement that selects nothing."""
     _lint_names([one.id for one in text.requirements], at=at.below("requirements"))
     for number, requirement in enumerate(policy.requirements):
         place = at.below("requirements", number)
@@ -136,7 +138,7 @@ def _lint_policy(text: GateText, policy: Policy, *, at: At) -> None:
 
 
 def _lint_class(name: str | None, *, at: At) -> None:
-    """Runs bear the name that the environment gives itself, and behind it what tells its kind, size and platform."""
+    """Report an environment class that can match no run, because runs append a suffix for kind, size and platform."""
     if name and not is_glob(name) and not _RECORDED_CLASS.search(name):
         at.below("environment_class").say(
             "MC306",
@@ -146,6 +148,7 @@ def _lint_class(name: str | None, *, at: At) -> None:
 
 
 def _lint_clusters(names: Sequence[str], *, at: At) -> None:
+    """Report cluster names that look like a glob or a list."""
     for number, name in enumerate(names):
         if is_glob(name) or re.search(r"[,;\s]", name):
             message = f"{name!r} is used literally as one cluster name"
@@ -153,7 +156,7 @@ def _lint_clusters(names: Sequence[str], *, at: At) -> None:
 
 
 def _lint_labels(policy: Policy, labels: Labels, *, at: At) -> None:
-    """Ask about names that the scenarios write otherwise."""
+    """Report tags and modules that the scenarios spell differently."""
     for number, requirement in enumerate(policy.requirements):
         for key in ("modules", "tags"):
             for index, name in enumerate(getattr(requirement, key)):
@@ -171,7 +174,10 @@ def _lint_names(names: Sequence[str], *, at: At) -> None:
 
 
 def _lint_comparison(requirement: Requirement, policy: Policy, *, at: At) -> None:
-    """Whether a comparison could ever blame anything, at its best: against one release of as many runs as are looked at."""
+    """Report a regression check that has no baseline, or too few runs to ever detect a regression.
+
+    This assumes the best case: one release with the maximum number of baseline runs.
+    """
     rules = policy.regression
     if rules is None:
         at.below("regression").say(
@@ -192,6 +198,7 @@ def _lint_comparison(requirement: Requirement, policy: Policy, *, at: At) -> Non
 
 
 def _lint_nightly(nightly: Nightly, *, at: At) -> None:
+    """Report an invalid cron expression or time zone in the nightly schedule."""
     try:
         CronSim(nightly.cron, datetime(2026, 1, 1, tzinfo=UTC))
         known = len(nightly.cron.split()) == 5
@@ -210,7 +217,7 @@ def _lint_nightly(nightly: Nightly, *, at: At) -> None:
 
 
 def load_overrides(data: bytes, *, path: str, now: int | None = None) -> Loaded[Overrides]:
-    """Read and lint a file of overrides. With ``now`` (wall-clock ns), what has expired is told as a warning."""
+    """Parse and lint an overrides file. With ``now`` (ns since the epoch), expired overrides get a warning."""
     composed = compose(data, path=path)
     read = read_overrides(data, path=path)
     if composed.root is None or read.value is None:
@@ -223,7 +230,10 @@ def load_overrides(data: bytes, *, path: str, now: int | None = None) -> Loaded[
 
 
 def read_overrides(data: bytes, *, path: str) -> Loaded[Overrides]:
-    """Read a file of overrides by its grammar alone: whether they may be used, the gate decides one by one, by their names."""
+    """Parse an overrides file without checking whether its entries may be used.
+
+    The gate decides that for each override separately, and reports it by id.
+    """
     composed = compose(data, path=path)
     if composed.root is None:
         return loaded(None, composed.problems)
@@ -239,7 +249,7 @@ def read_overrides(data: bytes, *, path: str) -> Loaded[Overrides]:
 
 
 def _lint_revoked(revoked: Sequence[str], names: Sequence[str], *, at: At) -> None:
-    """A slip here would leave an exception in force that somebody meant to end."""
+    """Report revocations of unknown ids, because a typo would leave the override in force."""
     for number, name in enumerate(revoked):
         if name not in names:
             at.below(number, "id").say("MC315", f"there is no override {name!r} to revoke", hint=at.meant(name, names))
@@ -265,6 +275,7 @@ def _override(text: OverrideText) -> Override:
 
 
 def _proof(text: OverrideText) -> Proof:
+    """Convert an override's ``proof`` key into the evidence of its approver's identity."""
     proof = text.proof
     if proof is None:
         return Proof()
@@ -276,6 +287,7 @@ def _proof(text: OverrideText) -> Proof:
 
 
 def _lint_override(entry: Override, now: int | None, *, at: At) -> None:
+    """Report an override that is too broad, self-approved, expired, or lacks a required second approver."""
     for key in ("scenario", "objective"):
         if is_glob(getattr(entry, key)):
             at.below(key).say("MC311", f"{getattr(entry, key)!r} is a glob; expected a single {key}")

@@ -1,8 +1,8 @@
-"""The gate's log: JSON lines, appended and never changed, each with the hash of the one before it.
+"""The gate's tamper-evident log: append-only JSON lines, each with the hash of the previous line.
 
-Takes entries; gives the head, which every summary prints. Whoever kept a head (a summary, a mail, a ticket) can later prove
-that nothing before it was changed, removed or put in. Without a kept head, a log written anew from the start is not noticed.
-Writers wait for each other, and an entry is on disk before its head is told.
+Every summary prints the head, which is the hash of the last entry. Anyone who saved a head, in a mail or a ticket for example,
+can later prove that nothing before it was changed, removed or inserted. Without a saved head, a log that was rewritten from the
+start goes unnoticed. Writers take a lock, and an entry is on disk before its hash is returned.
 """
 
 from __future__ import annotations
@@ -20,15 +20,18 @@ from meshkit_chaos.errors import JournalDamaged, JournalUnwritable
 from meshkit_chaos.slo.codec import decode, encode
 
 NOTHING: Final = "0" * 64
-"""What the first entry names as the hash before it."""
+"""The previous hash of the first entry."""
 SHORT: Final = 12
-"""So many characters of a head are enough: nobody finds another entry with the same ones by chance."""
+"""The number of characters of a hash that is enough to rule out an accidental match."""
 MOST_BYTES: Final = 256 * 1024 * 1024
 
 
 class LogEntry(Struct, frozen=True, kw_only=True):
-    """``hash`` is the SHA-256 of the entry without it, so ``before`` is part of it. ``torn``: bytes of a line that a writer
-    which died had left unfinished, and which were cut off before this entry."""
+    """One entry of the gate log.
+
+    ``hash`` is the SHA-256 of the rest of the entry, including ``before``, the previous entry's hash. ``torn``: the number of
+    bytes of a crashed writer's unfinished line that were cut off before this entry.
+    """
 
     seq: int
     at: int
@@ -39,13 +42,13 @@ class LogEntry(Struct, frozen=True, kw_only=True):
     hash: str = ""
 
     def mappings(self, key: str) -> list[dict[str, Any]]:
-        """The mappings in a list of the body. A log may hold anything: what is none is left out."""
+        """Return the dicts in the list at ``key`` of the body. Other values are skipped, because a log may hold anything."""
         several = self.body.get(key)
         return [one for one in several if isinstance(one, dict)] if isinstance(several, list | tuple) else []
 
 
 class Chain(Struct, frozen=True, kw_only=True):
-    """A log that was read: its entries, and what is wrong with it, first things first."""
+    """A parsed gate log: its entries, and its integrity problems in file order."""
 
     entries: tuple[LogEntry, ...]
     problems: tuple[str, ...]
@@ -53,17 +56,18 @@ class Chain(Struct, frozen=True, kw_only=True):
 
     @property
     def head(self) -> str:
+        """The hash of the last entry, or the genesis hash if the log is empty."""
         return self.entries[-1].hash if self.entries else NOTHING
 
 
 def sealed(entry: LogEntry) -> LogEntry:
-    """The entry with its own hash."""
+    """Return the entry with its ``hash`` field computed."""
     bare = msgspec.structs.replace(entry, hash="")
     return msgspec.structs.replace(entry, hash=hashlib.sha256(encode(bare)).hexdigest())
 
 
 def verify(data: bytes, *, head: str = "") -> Chain:
-    """Read a log and check every link. ``head``: a hash that was kept; it must be in the chain. Pure."""
+    """Parse a log and check its hash chain. ``head`` is a saved hash that must occur in the chain."""
     entries: list[LogEntry] = []
     problems: list[str] = []
     *whole, rest = data.split(b"\n")
@@ -83,7 +87,7 @@ def verify(data: bytes, *, head: str = "") -> Chain:
 
 
 def _without_head(entries: list[LogEntry], head: str) -> list[str]:
-    """People keep heads in short, as they do with commits; one that many entries could have proves nothing."""
+    """Return a problem if a saved head is not in the log, or is abbreviated too much to prove anything."""
     if not head or head == NOTHING or (len(head) >= SHORT and any(entry.hash.startswith(head) for entry in entries)):
         return []
     if len(head) < SHORT:
@@ -92,6 +96,7 @@ def _without_head(entries: list[LogEntry], head: str) -> list[str]:
 
 
 def _wrong(entry: LogEntry, line: bytes, *, number: int, before: str) -> list[str]:
+    """Return the problems with one entry's sequence number, previous hash and own hash."""
     found = []
     if entry.seq != number - 1:
         found.append(f"line {number} has seq {entry.seq}; expected {number - 1}")
@@ -103,13 +108,13 @@ def _wrong(entry: LogEntry, line: bytes, *, number: int, before: str) -> list[st
 
 
 class GateLog:
-    """A log file; it is made with its first entry."""
+    """The gate's append-only log file, which is created with its first entry."""
 
     def __init__(self, path: Path) -> None:
         self._path = path
 
     def read(self) -> bytes:
-        """Raises JournalDamaged where there is none, or where it cannot be read."""
+        """Return the bytes of the log. Raises JournalDamaged if it is missing, unreadable or too large."""
         try:
             with self._path.open("rb") as file:
                 data = file.read(MOST_BYTES + 1)
@@ -125,7 +130,10 @@ class GateLog:
         return data
 
     def append(self, kind: str, body: dict[str, Any], *, at: int) -> LogEntry:
-        """Add one entry and give it, sealed. Refuses to go on after a log that is not whole. Raises JournalUnwritable."""
+        """Append one entry and return it with its hash.
+
+        Raises JournalUnwritable if the file cannot be written, or if the existing log was altered.
+        """
         try:
             self._path.parent.mkdir(parents=True, exist_ok=True)
             flags = os.O_RDWR | os.O_CREAT | os.O_APPEND | os.O_NOFOLLOW | os.O_CLOEXEC
@@ -141,6 +149,7 @@ class GateLog:
             os.close(descriptor)
 
     def _append(self, descriptor: int, kind: str, body: dict[str, Any], *, at: int) -> LogEntry:
+        """Verify the locked log, cut off an unfinished last line, and write the new entry to disk."""
         chain = verify(self.read())
         if chain.problems:
             raise JournalUnwritable(

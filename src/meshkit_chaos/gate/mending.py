@@ -1,7 +1,7 @@
-"""Whether a defect that shows at some moments only may still be there, though the newest night missed them all. Pure.
+"""Rules for confirming the fix of a defect that appears only at some injection offsets.
 
-Where strikes are spread, a night that passed says something of the moments that it struck at. After a failure, a row of passing
-strikes must show that it was mended: as many as a defect at one moment in four would hardly ever let pass.
+With random offsets, a passing night is evidence only about the offsets that it used. After a failure, a streak of passing
+injections must confirm the fix. The streak is long enough that a defect at one offset in four would almost never survive it.
 """
 
 from __future__ import annotations
@@ -17,50 +17,58 @@ from meshkit_chaos.history.model import PastScenario
 from meshkit_chaos.history.striking import window_of
 
 LATELY: Final = Failures(at_most=0, nights=10)
-"""Nights in which a failure counts where the policy does not say how often a scenario may fail. An older one is forgotten."""
+"""The limit on failed nights if the policy sets none. Older failures are ignored."""
 STRIKES: Final = 11
-"""So many in a row must pass: three quarters to this power is 4 %. The number depends on nothing that was seen, so that no
-result that is lost, or worse than it was, can make it smaller."""
+"""The number of consecutive injections that must pass: three quarters to this power is 4%.
+
+The number does not depend on any result, so that a lost or worse result cannot lower it.
+"""
 
 
 def failed_window(nights: Iterable[PastScenario]) -> int:
-    """The window, in ns, of the newest failure at a moment; 0 where there is none, or its moment was chosen. Newest first."""
+    """Return the injection window, in ns, of the newest failure that had an injection offset.
+
+    ``nights`` are newest first. Returns 0 if there is no such failure, or if its offset was fixed.
+    """
     return next((max(0, *at) for one in nights if one.verdict == "fail" and (at := _at_moments(one))), 0)
 
 
 def spread(nights: Iterable[PastScenario]) -> tuple[PastScenario, ...]:
-    """Those that struck at other moments than right after the baseline: at drawn ones, or failed at a chosen one."""
+    """Return the results that used random injection offsets, or that failed at a fixed offset."""
     return tuple(one for one in nights if (at := _at_moments(one)) and (max(at) > 0 or one.verdict == "fail"))
 
 
 def by_todays_limits(nights: Iterable[PastScenario], own: Sequence[PastScenario]) -> tuple[PastScenario, ...]:
-    """Nights that failed only by limits that were stricter than those of the build are no failures of it."""
+    """Turn into passes the nightly failures that would have met the build's current time limits."""
     today = {one.name: one.limit or 0 for result in own[:1] for run in result.runs for one in run.objectives}
     return tuple(structs.replace(one, verdict="pass") if would_pass(one, today) else one for one in nights)
 
 
 def would_pass(night: PastScenario, today: Mapping[str, int]) -> bool:
-    """Whether a result failed only by times that are within ``today``'s limits, in ns by objective."""
+    """Return whether a result failed only because of times that are within ``limits`` (ns by objective)."""
     missed = [one for run in night.runs if run.verdict == "fail" for one in run.objectives if one.verdict == "fail"]
     met = [one.limit is not None and one.hi is not None and one.hi <= today.get(one.name, 0) for one in missed]
     return night.verdict == "fail" and bool(met) and all(met)
 
 
 def passed_since(own: Sequence[PastScenario], nights: Sequence[PastScenario], least: int) -> int:
-    """How many strikes passed in a row: of the build itself, or of all builds since the last failure. All newest first.
+    """Count the offsets that passed, for the build itself or for all builds since the last failure, whichever is more.
 
-    A strike right after the baseline, at a moment that somebody chose, or in a window shorter than ``least`` (ns) says
-    nothing of it.
+    Both sequences are newest first. An injection does not count if it came right after the baseline, at a fixed offset, or in a
+    window shorter than ``min_window`` (ns).
     """
     since = takewhile(lambda one: one.verdict != "fail", spread(nights))
     return max(_passed(own, least), _passed(since, least))
 
 
 def _at_moments(one: PastScenario) -> tuple[int, ...]:
-    """The windows of its runs; ``CHOSEN`` where somebody chose the moment."""
+    """Return the non-zero injection windows of a result's runs, with ``FIXED_OFFSET`` for a user-chosen offset."""
     return tuple(window for run in one.runs if (window := window_of(run)) != 0)
 
 
 def _passed(results: Iterable[PastScenario], least: int) -> int:
-    """A job with a fixed seed repeats its moments, and each counts once."""
+    """Count the distinct injection offsets of the passing runs whose window is at least ``min_window`` ns.
+
+    A job with a fixed seed repeats its offsets, so each offset counts once.
+    """
     return len({run.moment for one in results for run in one.runs if run.verdict == "pass" and window_of(run) >= max(least, 1)})

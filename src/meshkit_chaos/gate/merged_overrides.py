@@ -1,4 +1,7 @@
-"""Merging an override moves the tip of the branch. The override is for the commit before, so the gate names that commit."""
+"""Advice on which commit to release after an override was merged.
+
+The merge moves the tip of the branch, but the override applies to the commit before it.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +22,7 @@ _NEWEST: Final = 5
 def with_releasable_commit(
     decision: Decision, subject: Subject, overrides: Overrides, file: Path, decide: Callable[[Subject], Decision]
 ) -> Decision:
-    """A closed decision, with another remedy if the gate is open for a commit that differs only in the overrides file."""
+    """Change a closed decision's remedy if the gate is open for a commit that differs only in the overrides file."""
     if decision.open or not subject.commit:
         return decision
     current = (entry for entry in reversed(overrides.entries) if entry.expires > decision.at)

@@ -1,4 +1,4 @@
-"""How often a scenario failed in the last nights: one lucky night does not keep a promise that breaks in every fourth. Pure."""
+"""Counting of the recent nights in which a scenario ran and failed, so that a lucky night hides no failure."""
 
 from __future__ import annotations
 
@@ -13,12 +13,15 @@ _DAY: Final = 24 * _HOUR
 
 
 def first_of(limit: Failures, *, now: int) -> int:
-    """When the first of the nights that count began. A night goes from noon to noon, UTC, so that midnight parts none."""
+    """Return when the oldest night that counts for a failure limit began, in ns.
+
+    A night lasts from noon to noon UTC, so that midnight does not split it.
+    """
     return (_night(now) - limit.nights + 1) * _DAY + 12 * _HOUR
 
 
 def nights(results: Iterable[PastScenario], limit: Failures, *, now: int) -> tuple[tuple[PastScenario, ...], int]:
-    """The nights in which it failed, by the newest failure of each, newest first; and in how many it was tried."""
+    """Return the newest failure of each recent failed night, newest first, and the number of nights with results."""
     since = first_of(limit, now=now)
     tried = [one for one in results if since <= one.at]
     failed = {_night(one.at): one for one in sorted(tried, key=lambda one: one.at) if one.verdict == "fail"}
@@ -26,4 +29,5 @@ def nights(results: Iterable[PastScenario], limit: Failures, *, now: int) -> tup
 
 
 def _night(at: int) -> int:
+    """Return the number of the noon-to-noon UTC night that contains a time in ns."""
     return (at - 12 * _HOUR) // _DAY

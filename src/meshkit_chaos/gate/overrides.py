@@ -1,7 +1,7 @@
-"""Overrides as frozen values: what people accept although it did not pass, and who. Pure.
+"""The data model of overrides: approved exceptions for results that did not pass.
 
-An override accepts one number of one objective of one scenario, for one commit or digest, until an instant. It never stands
-for evidence: the scenario must have run.
+An override accepts one value of one objective of one scenario, for one commit or digest, until it expires. It never replaces
+evidence: the scenario must have run.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from meshkit_chaos.slo.codec import encode
 ProofKind = Literal["review", "environment", "signature", "none"]
 LONGEST_OVERRIDE: Final = Duration.parse("90d")
 NAMESPACE: Final = "meshkit-chaos-override"
-"""The namespace of SSH signatures: one made for anything else does not count here."""
+"""The SSH signature namespace. A signature that was made for another purpose does not count."""
 
 
 class Accepted(Struct, frozen=True, kw_only=True):
@@ -67,16 +67,20 @@ class Override(Struct, frozen=True, kw_only=True):
     renewal: int = 0
 
     def statement(self) -> bytes:
-        """What an approver signs: everything but the proof itself and the place in the file."""
+        """Return the bytes that an approver signs: every field except the proof and the renewal count."""
         return encode(structs.replace(self, proof=Proof(), renewal=0))
 
     @property
     def digest(self) -> str:
+        """The SHA-256 of the override's signed statement, in hex."""
         return hashlib.sha256(self.statement()).hexdigest()
 
 
 class Written(Struct, frozen=True, kw_only=True):
-    """What is known of an override that was ever in the file. ``branch``: the protected one that it is for; empty: of any."""
+    """A summary of an override that is or once was in the file, used to count renewals.
+
+    ``branch``: the protected branch that it applies to; empty for any branch.
+    """
 
     scenario: str
     objective: str
@@ -87,12 +91,13 @@ class Written(Struct, frozen=True, kw_only=True):
 
 
 class Overrides(Struct, frozen=True, kw_only=True):
-    """A whole file, and where it was read from.
+    """The content of an overrides file, and where it was read from.
 
-    ``source``: in words. ``commit``: the commit it was read at; empty where that is not known. ``protected``: it was read from
-    a ref that the caller named as the protected one. ``branch``: the protected branch that is; ``instead``: where it was read
-    instead, in words. ``reviewed``: digests of the entries that stand on the protected branch, where the file has more.
-    ``revoked``: by id, who ended it and why. ``seen``: all that was ever in the file, as far as that is known.
+    ``source``: a description of the location. ``commit``: the commit that it was read at; empty if unknown. ``protected``: it
+    was read from a ref that the caller named as protected. ``branch``: that protected branch. ``instead``: a description of the
+    unprotected place that it was read from instead. ``reviewed``: the digests of the entries on the protected branch, if the
+    file has additional ones. ``revoked``: by id, who revoked an override and why. ``seen``: all overrides that are known to
+    have ever been in the file.
     """
 
     entries: tuple[Override, ...] = ()
@@ -108,12 +113,12 @@ class Overrides(Struct, frozen=True, kw_only=True):
     seen: tuple[Written, ...] = ()
 
     def approved(self, entry: Override) -> bool:
-        """Whether it was reviewed, or approved in the very run that reads it."""
+        """Return whether an override was reviewed on the protected branch, or approved in the CI run that reads it."""
         return self.reviewed is None or entry.digest in self.reviewed or entry.proof.kind == "environment"
 
 
 class CheckedOverride(Struct, frozen=True, kw_only=True):
-    """What was found out about the signature of an override: ``signer`` is set where it is proved."""
+    """The result of verifying an override's signature. ``signer`` is set if the signature is valid."""
 
     override: str
     signer: str = ""
@@ -125,31 +130,32 @@ def is_glob(name: str) -> bool:
 
 
 def too_loose(entry: Override) -> bool:
-    """Whether an override's subject names no single build."""
+    """Return whether an override's subject has neither a commit nor a digest."""
     return not {"commit", "digest"} & entry.subject.keys()
 
 
 def too_broad(entry: Override) -> bool:
-    """Whether an override is for more than one number of one objective of one scenario of one build, or for too long."""
+    """Return whether an override covers more than one objective, scenario or build, or lasts too long."""
     globs = is_glob(entry.scenario) or is_glob(entry.objective)
     return globs or too_loose(entry) or entry.expires - entry.created > LONGEST_OVERRIDE.ns
 
 
 def same(one: str, other: str) -> bool:
-    """Whether two names are of one person, as far as spelling tells: letter forms, blanks and what nobody sees do not count."""
+    """Return whether two names are equal, ignoring case, Unicode form, extra spaces and invisible characters."""
     return _bare(one) == _bare(other)
 
 
 def _bare(name: str) -> str:
+    """Normalise a person's name for comparison: Unicode form, case, spaces and invisible characters."""
     seen = (letter for letter in unicodedata.normalize("NFKC", name) if unicodedata.category(letter) not in _UNSEEN)
     return " ".join("".join(seen).casefold().split())
 
 
 _UNSEEN: Final = frozenset({"Cc", "Cf", "Mn", "Me"})
-"""Control and format characters, and marks that are put on a letter (which make two names of one that look alike)."""
+"""The Unicode categories of control, format and combining characters, which can make one name look like two."""
 
 
 def second_approved(entry: Override) -> bool:
-    """Whether a third person approved, too."""
+    """Return whether an override has a second approver who is neither its author nor its first approver."""
     second = entry.second_approver
     return bool(_bare(second)) and not same(second, entry.author) and not same(second, entry.approver)

@@ -1,4 +1,4 @@
-"""Failures that somebody would rather not see, planted: tried again, set aside, pruned, renamed, relabelled. Pure."""
+"""Self-test cases in which a failure is hidden by retrying, invalidating, pruning, renaming or relabelling."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ scenarios:
 def evasions(
     requirement: Requirement, policy: Policy, world: PlantedWorld, scenario: str, *, now: int
 ) -> Iterator[tuple[str, PlantedWorld]]:
-    """The subject passes in each of them, and failed before."""
+    """Yield a description and a synthetic history for each way to hide a failure, none of which may open the gate."""
     passed = next(one for one in world.current if one.scenario == scenario)
     failed = with_verdict(structs.replace(passed, invocation="planted-earlier", at=passed.at - SECOND), "fail")
     yield "failed first, then passed on a retry", _with(world, failed)
@@ -68,33 +68,36 @@ def evasions(
 
 
 def _with(world: PlantedWorld, *results: PastScenario) -> PlantedWorld:
-    """The same history with earlier results, each of an invocation of its own."""
+    """Return the synthetic history with additional earlier results, each in its own invocation."""
     more = ((_invocation(world, one), (one,)) for one in results)
     return replace(world, before=(*world.before, *more))
 
 
 def _invocation(world: PlantedWorld, one: PastScenario) -> PastInvocation:
+    """Build a synthetic invocation that contains only this result."""
     return structs.replace(
         world.invocation, invocation=one.invocation, at=one.at, subject=one.subject, announced=(one.scenario,)
     )
 
 
 def _set_aside(one: PastScenario) -> PastScenario:
+    """Return the result with all its runs marked as invalid."""
     return structs.replace(one, runs=tuple(structs.replace(run, invalidated="planted") for run in one.runs))
 
 
 def _spread(one: PastScenario) -> PastScenario:
-    """The same result of runs that struck at moments spread over a window."""
+    """Return the result with its runs' injection offsets spread over a window."""
     runs = (structs.replace(run, moment=run.number * SECOND, spread=len(one.runs) * SECOND) for run in one.runs)
     return structs.replace(one, runs=tuple(runs))
 
 
 def _built(one: PastScenario) -> PastScenario:
+    """Return the result with the same synthetic executable deployed in each run."""
     return structs.replace(one, runs=tuple(structs.replace(run, executables=(_BINARY,)) for run in one.runs))
 
 
 def _relabelled(policy: Policy, world: PlantedWorld, passed: PastScenario) -> PlantedWorld:
-    """It fails, and bears no label any more; on the protected branch it does."""
+    """Return a history in which the scenario failed and lost the labels that it has on the protected branch."""
     bare = structs.replace(with_verdict(passed, "fail"), tags=(), modules=(), severity="low")
     current = tuple(bare if one.scenario == passed.scenario else one for one in world.current)
     branch = (*policy.trunks, "main")[0]
@@ -105,7 +108,7 @@ def _relabelled(policy: Policy, world: PlantedWorld, passed: PastScenario) -> Pl
 
 
 def eased_decision(policy: Policy, world: PlantedWorld, scenario: str, *, now: int) -> Decision:
-    """What the gate says of a pass by a limit of a minute, where five seconds stand on the protected branch."""
+    """Return the gate's decision on a build that passed with a 60 s limit, where the protected branch has 5 s."""
     stands, ran = _form(b"5s"), _form(b"60s")
     forms = Forms(
         recorded=lambda _: Recorded(file="planted", scenarios={scenario: ran}),
@@ -115,6 +118,7 @@ def eased_decision(policy: Policy, world: PlantedWorld, scenario: str, *, now: i
 
 
 def _form(within: bytes) -> Scenario:
+    """Load the synthetic scenario with ``within`` as its time limit."""
     value = load_scenarios(_FORM.replace(b"within: 5s", b"within: " + within), path="planted").value
     assert value is not None, "the planted scenario is one"
     return value.scenarios[0]

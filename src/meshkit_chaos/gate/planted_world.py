@@ -1,7 +1,7 @@
-"""A made-up history in which a policy opens, so that bad evidence can be planted in it. Pure.
+"""A synthetic history that satisfies a policy, into which the self-test plants bad evidence.
 
-Takes a policy and an instant; gives a subject, results that pass for each requirement, an old release to compare with, and the
-nightly that the schedule expects. Whatever the policy asks for is there; nothing in it was ever measured.
+It contains a build, passing results for each requirement, an old release to compare with, and the scheduled nightly run. None
+of its values were measured.
 """
 
 from __future__ import annotations
@@ -29,8 +29,11 @@ _OLD_RUNS: Final = 60
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PlantedWorld:
-    """``current``: the subject's one invocation and its results. ``before``: everything else. ``pruned``: what is
-    left of failures that were thrown away."""
+    """A made-up history for the gate's self-test.
+
+    ``invocation`` and ``current``: the build's one invocation and its results. ``before``: all other invocations with their
+    results. ``pruned``: the remaining summaries of pruned failures.
+    """
 
     invocation: PastInvocation
     current: tuple[PastScenario, ...]
@@ -38,13 +41,14 @@ class PlantedWorld:
     pruned: tuple[PastScenario, ...] = ()
 
     def history(self) -> MemoryHistory:
+        """Return an in-memory history reader with this content."""
         history = MemoryHistory(pruned=self.pruned)
         for invocation, results in (*self.before, (self.invocation, self.current)):
             history.add(invocation, results)
         return history
 
     def also_in(self, clusters: Iterable[str]) -> PlantedWorld:
-        """With the subject's results once more from each of these clusters."""
+        """Return the history with a copy of the build's results from each of these clusters."""
         more = []
         for cluster in clusters:
             own = {"invocation": f"planted-in-{cluster}", "subject": {**self.invocation.subject, "cluster": cluster}}
@@ -53,7 +57,7 @@ class PlantedWorld:
 
 
 def opening_world(policy: Policy, *, now: int) -> PlantedWorld:
-    """A history in which every requirement is met, as far as one can be made."""
+    """Build a synthetic history that meets every requirement of a policy, as far as that is possible."""
     at = now - min(one.fresh.ns for one in policy.requirements) // 2
     current = tuple(_results(policy, at=at))
     old = tuple(_old_releases(policy, current, now=now))
@@ -65,6 +69,7 @@ def opening_world(policy: Policy, *, now: int) -> PlantedWorld:
 
 
 def _nightlies(policy: Policy, now: int) -> Iterator[PastInvocation]:
+    """Yield the synthetic nightly invocations that the policy's schedule expects."""
     at = expected(policy.nightly, now=now) if policy.nightly else None
     if policy.nightly is not None and at is not None:
         yield _invocation("planted-nightly", at, subject=policy.nightly.subject)
@@ -73,6 +78,7 @@ def _nightlies(policy: Policy, now: int) -> Iterator[PastInvocation]:
 
 
 def _invocation(name: str, at: int, *, subject: dict[str, str], results: tuple[PastScenario, ...] = ()) -> PastInvocation:
+    """Build a synthetic passing invocation that announces the scenarios of ``results``."""
     return PastInvocation(
         invocation=name,
         at=at,
@@ -87,7 +93,7 @@ def _invocation(name: str, at: int, *, subject: dict[str, str], results: tuple[P
 
 
 def _results(policy: Policy, *, at: int) -> Iterator[PastScenario]:
-    """One result for each scenario that a requirement names or selects; requirements that name the same one share it."""
+    """Yield one passing result per scenario that a requirement names or selects, shared between requirements."""
     made: dict[str, PastScenario] = {}
     for requirement in policy.requirements:
         for name in _names(requirement):
@@ -107,7 +113,7 @@ def _results(policy: Policy, *, at: int) -> Iterator[PastScenario]:
 
 
 def _names(requirement: Requirement) -> tuple[str, ...]:
-    """Names that a requirement asks for, and as many more that it selects as it needs."""
+    """Return the ids that a requirement names, and enough invented matching ids to reach its minimum count."""
     wanted = dict.fromkeys(named(requirement))
     globs = [pattern for pattern in requirement.scenarios if pattern not in wanted] or ["*"]
     more = max(requirement.at_least - len(wanted), 0 if wanted else 1)
@@ -116,7 +122,7 @@ def _names(requirement: Requirement) -> tuple[str, ...]:
 
 
 def like(pattern: str, word: str) -> str:
-    """A name that fits a glob."""
+    """Return a name that matches a glob, with ``word`` in place of the first ``*``."""
     text = re.sub(r"\[!?(.)[^\]]*\]", r"\1", pattern).replace("?", "x")
     return text.replace("*", word, 1).replace("*", "")
 
@@ -130,6 +136,7 @@ def _result(
     objectives: tuple[str, ...],
     runs: int | None = None,
 ) -> PastScenario:
+    """Build a synthetic result of one scenario that satisfies the requirement."""
     environment_class = like(requirement.environment_class, "planted") or "planted"
     count = runs or requirement.runs
     return PastScenario(
@@ -151,7 +158,7 @@ def _result(
 
 
 def one_run(number: int, objectives: tuple[str, ...], *, environment_class: str, name: str = "new") -> PastRun:
-    """A run that passed, with a time of a second and a bit for each objective; all times of a number differ a little."""
+    """Build a synthetic passing run whose objectives take just over a second, varied by ``number``."""
     took = SECOND + (number * 37 % 97) * 10**6
     return PastRun(
         run=f"planted-{name}-{number}",
@@ -177,7 +184,7 @@ def one_run(number: int, objectives: tuple[str, ...], *, environment_class: str,
 def _old_releases(
     policy: Policy, current: tuple[PastScenario, ...], *, now: int
 ) -> Iterator[tuple[PastInvocation, tuple[PastScenario, ...]]]:
-    """One earlier release, measured often, where the policy compares with any."""
+    """Yield one synthetic earlier release with many runs, if the policy has a regression check."""
     if policy.regression is None:
         return
     rules = policy.regression.baseline
@@ -201,7 +208,7 @@ def _old_releases(
 
 
 def with_verdict(one: PastScenario, verdict: VerdictName) -> PastScenario:
-    """The same result with another verdict throughout, and nothing measured."""
+    """Return the result with this verdict on itself, its runs and its objectives, and without measured times."""
     runs = tuple(
         structs.replace(
             run,

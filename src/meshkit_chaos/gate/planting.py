@@ -1,7 +1,7 @@
-"""Bad evidence of every kind, planted in a made-up history in which the policy opens: not one may open it. Pure.
+"""The self-test of a gate policy: bad evidence is planted in a synthetic history, and must never open the gate.
 
-First the control: a gate that cannot open at all proves nothing by staying closed. Then, for each blocking requirement, each
-way in which evidence can be bad, or an override wrong.
+The control comes first, because a gate that can never open proves nothing by staying closed. Then each kind of bad evidence and
+of invalid override is tried for each blocking requirement.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ _DAY: Final = 86_400 * SECOND
 
 
 class Planted(Struct, frozen=True, kw_only=True):
-    """One planted situation and what the gate said. ``scenario`` empty: it is about the whole."""
+    """One planted situation and the gate's decision on it. ``scenario`` is empty if it concerns the whole policy."""
 
     situation: str
     scenario: str
@@ -39,13 +39,14 @@ class Planted(Struct, frozen=True, kw_only=True):
 
 
 class SelfTest(Struct, frozen=True, kw_only=True):
-    """``control``: what the gate said of the history in which nothing is wrong."""
+    """The outcome of a policy's self-test. ``control`` is the decision on the history without any bad evidence."""
 
     control: Decision
     planted: tuple[Planted, ...]
 
     @property
     def opened(self) -> tuple[Planted, ...]:
+        """The planted situations that wrongly opened the gate."""
         return tuple(one for one in self.planted if one.opened)
 
 
@@ -53,7 +54,7 @@ Change = Callable[[PastScenario], PastScenario | None]
 
 
 def self_test(policy: Policy, *, now: int) -> SelfTest:
-    """Try a policy on planted evidence. Reads no history."""
+    """Check that a policy opens on good synthetic evidence and stays closed on bad. Reads no real history."""
     anywhere = tuple(structs.replace(one, clusters=()) for one in policy.requirements)
     tried = _in_one_cluster(structs.replace(policy, requirements=anywhere), now=now)
     if not tried.control.open:
@@ -62,7 +63,7 @@ def self_test(policy: Policy, *, now: int) -> SelfTest:
 
 
 def _without_a_cluster(policy: Policy, *, now: int) -> Iterator[Planted]:
-    """Everything passed in all clusters but one."""
+    """Yield the self-test cases in which everything passed in all required clusters but one."""
     every = {name for one in policy.requirements for name in one.clusters}
     for silent in dict.fromkeys(one.clusters[0] for one in policy.requirements if one.clusters and one.mode == "blocking"):
         world = opening_world(policy, now=now).also_in(sorted(every - {silent}))
@@ -70,6 +71,7 @@ def _without_a_cluster(policy: Policy, *, now: int) -> Iterator[Planted]:
 
 
 def _in_one_cluster(policy: Policy, *, now: int) -> SelfTest:
+    """Run the control and all self-test cases that do not involve clusters."""
     world = opening_world(policy, now=now)
     control = _decision(policy, world, now=now)
     if not control.open:
@@ -91,23 +93,26 @@ def _in_one_cluster(policy: Policy, *, now: int) -> SelfTest:
 
 
 def _blocking(policy: Policy, world: PlantedWorld) -> tuple[str, ...]:
-    """One scenario of each blocking requirement."""
+    """Return one scenario from each blocking requirement."""
     requirements = (one for one in policy.requirements if one.mode == "blocking")
     return tuple(dict.fromkeys(name for one in requirements for name in selected(one, world.current)[:1]))
 
 
 def _decision(policy: Policy, world: PlantedWorld, *, now: int, overrides: Overrides | None = None) -> Decision:
+    """Return the gate's decision on a synthetic history."""
     evidence = gather(world.history(), policy, SUBJECT, now=now)
     return decide(policy, evidence, subject=SUBJECT, now=now, overrides=overrides)
 
 
 def _planted(situation: str, scenario: str, decision: Decision) -> Planted:
+    """Record the gate's decision on one planted situation."""
     return Planted(situation=situation, scenario=scenario, opened=decision.open, sentence=decision.sentence)
 
 
 def _situations(
     requirement: Requirement, policy: Policy, world: PlantedWorld, scenario: str, *, now: int
 ) -> Iterator[tuple[str, PlantedWorld]]:
+    """Yield a description and a synthetic history for each way in which one scenario's evidence can be bad."""
     for situation, change in _changes(requirement, policy, now=now):
         yield situation, _changed(world, scenario, change)
     announced = structs.replace(
@@ -121,13 +126,14 @@ def _situations(
 
 
 def _changed(world: PlantedWorld, scenario: str, change: Change) -> PlantedWorld:
+    """Return the history with ``change`` applied to the build's result of a scenario. None removes the result."""
     current = (change(one) if one.scenario == scenario else one for one in world.current)
     kept = tuple(one for one in current if one is not None)
     return PlantedWorld(invocation=world.invocation, current=kept, before=world.before)
 
 
 def _changes(requirement: Requirement, policy: Policy, *, now: int) -> Iterator[tuple[str, Change]]:
-    """Every way in which one result can be bad."""
+    """Yield a description and a mutation for each way in which one result can be bad."""
     yield "failed", lambda one: with_verdict(one, "fail")
     yield "inconclusive", lambda one: with_verdict(one, "inconclusive")
     yield "invalid", lambda one: with_verdict(one, "invalid")
@@ -151,11 +157,13 @@ def _changes(requirement: Requirement, policy: Policy, *, now: int) -> Iterator[
 
 
 def _of_another(one: PastScenario) -> PastScenario:
+    """Return the result as if it had tested another commit and other binaries."""
     runs = tuple(structs.replace(run, binaries={"planted-member": "another-digest"}) for run in one.runs)
     return structs.replace(one, subject={"commit": "another-commit"}, runs=runs)
 
 
 def _elsewhere(one: PastScenario) -> PastScenario:
+    """Return the result as if it had run in another environment class."""
     runs = tuple(structs.replace(run, environment_class="/another class/") for run in one.runs)
     return structs.replace(one, environment_class="/another class/", runs=runs)
 
@@ -166,12 +174,16 @@ def _simulated(one: PastScenario) -> PastScenario:
 
 
 def _state(one: PastScenario, *, environment: EnvironmentName = "clean", outcome: OutcomeName = "completed") -> PastScenario:
-    """As the judge would have it, the verdict would be no pass either: here the state alone must close the gate."""
+    """Return the result with another environment state or run outcome, but the same verdict.
+
+    A real evaluation would change the verdict too, but here the state alone must close the gate.
+    """
     runs = tuple(structs.replace(run, environment=environment, outcome=outcome) for run in one.runs)
     return structs.replace(one, environment=environment, runs=runs)
 
 
 def _slow(one: PastScenario) -> PastScenario:
+    """Return the result with every objective's time set to 20 s."""
     runs = tuple(
         structs.replace(
             run, objectives=tuple(structs.replace(found, lo=20 * SECOND, hi=20 * SECOND) for found in run.objectives)
@@ -182,7 +194,7 @@ def _slow(one: PastScenario) -> PastScenario:
 
 
 def _wholes(policy: Policy, world: PlantedWorld, *, now: int) -> Iterator[tuple[str, PlantedWorld]]:
-    """Situations that are about no scenario in particular."""
+    """Yield the bad histories that concern no single scenario, such as an empty history or a missing nightly run."""
     empty = structs.replace(world.invocation, announced=())
     yield "an empty history", PlantedWorld(invocation=empty, current=(), before=())
     yield "no result for this build", PlantedWorld(invocation=empty, current=(), before=world.before)
@@ -197,7 +209,7 @@ def _wholes(policy: Policy, world: PlantedWorld, *, now: int) -> Iterator[tuple[
 
 
 def _with_overrides(policy: Policy, world: PlantedWorld, *, now: int) -> Iterator[Planted]:
-    """A failure, and overrides that must not help."""
+    """Yield the self-test cases in which an override must not open the gate, such as an expired one."""
     requirement = next(one for one in policy.requirements if one.mode == "blocking")
     scenario = selected(requirement, world.current)[0]
     failed = _changed(world, scenario, lambda one: _took(with_verdict(one, "fail"), 8 * SECOND))
@@ -223,12 +235,13 @@ def _with_overrides(policy: Policy, world: PlantedWorld, *, now: int) -> Iterato
 
 
 def _deleted(fair: Override) -> list[State]:
-    """Two states of the file, each with another override of the same objective, and neither with this one."""
+    """Return two earlier versions of the overrides file, each with a different override for the same objective."""
     gone = (structs.replace(fair, reason=reason) for reason in ("first", "second"))
     return [state_of(_file(one)) for one in gone]
 
 
 def _took(one: PastScenario, ns: int) -> PastScenario:
+    """Return the result with every objective's time set to ``ns``."""
     runs = tuple(
         structs.replace(run, objectives=tuple(structs.replace(found, lo=ns, hi=ns) for found in run.objectives))
         for run in one.runs
@@ -237,6 +250,7 @@ def _took(one: PastScenario, ns: int) -> PastScenario:
 
 
 def _fair(scenario: str, objective: str, *, now: int) -> Override:
+    """Build a valid synthetic override that accepts up to 9 s for one objective."""
     return Override(
         id="planted",
         subject={"commit": SUBJECT.commit},
@@ -253,4 +267,5 @@ def _fair(scenario: str, objective: str, *, now: int) -> Override:
 
 
 def _file(entry: Override) -> Overrides:
+    """Wrap one override in a synthetic overrides file from a protected branch."""
     return Overrides(entries=(entry,), source="planted", commit="another-commit", protected=True)

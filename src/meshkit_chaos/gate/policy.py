@@ -1,4 +1,4 @@
-"""A gate's policy as frozen values, every default filled in. Durations and shares are types, instants wall-clock ns. Pure."""
+"""The data model of a gate policy, with all defaults filled in. Points in time are ns since the epoch."""
 
 from __future__ import annotations
 
@@ -14,25 +14,29 @@ Mode = Literal["shadow", "blocking"]
 Match = Literal["digest", "commit"]
 UntilBaseline = Literal["absolute-only", "closed"]
 MOST_BASELINE_RUNS: Final = 60
-"""So many runs of a release are compared with, the newest: more add little power and cost time."""
+"""The number of a release's newest runs that are compared. More runs add little power and cost time."""
 USUAL_BRANCHES: Final = ("main", "master", "release/*", "release-*")
-"""What is protected where a policy does not say it."""
+"""The branches that count as protected if the policy lists none."""
 SEVERITIES: Final = ("low", "medium", "high", "critical")
 
 
 class Alternative(Struct, frozen=True, kw_only=True):
-    """What the power of a comparison is stated for: a new run that fails so often, or is slower than an old one so often."""
+    """The regression for which a comparison's statistical power is reported.
+
+    ``fails``: the failure rate of a new run. ``slower``: the probability that a new run is slower than an old one.
+    """
 
     fails: Ratio = Ratio(0.5)
     slower: Ratio = Ratio(0.9)
 
 
 class Baseline(Struct, frozen=True, kw_only=True):
-    """Which earlier runs a subject is compared with.
+    """The settings that select the earlier runs that a build is compared with.
 
-    ``subject``: these pairs stand in theirs. ``releases_by``: the key of the subject that tells releases apart; empty: all are
-    one. ``releases``: at most so many, the newest. ``lag``: none younger than this. ``until``: none from this instant on
-    (the day on which the release branch was cut). ``at_least``: fewer runs than this are no baseline.
+    ``subject``: the labels that those runs must have. ``releases_by``: the label that distinguishes releases; if empty, all
+    runs are one release. ``releases``: the number of newest releases to use. ``lag``: the minimum age of a run. ``until``:
+    excludes runs from this time on, such as the day on which the release branch was cut. ``at_least``: the minimum number of
+    runs in a release.
     """
 
     subject: dict[str, str]
@@ -44,7 +48,10 @@ class Baseline(Struct, frozen=True, kw_only=True):
 
 
 class Regression(Struct, frozen=True, kw_only=True):
-    """How a subject is compared with earlier releases. ``false_alarms`` is for one scenario × objective and one decision."""
+    """The settings for comparing a build with earlier releases.
+
+    ``false_alarms`` applies to one objective of one scenario in one decision.
+    """
 
     false_alarms: Ratio = Ratio(0.01)
     effect: Ratio = Ratio(0.2)
@@ -56,7 +63,10 @@ class Regression(Struct, frozen=True, kw_only=True):
 
 
 class Nightly(Struct, frozen=True, kw_only=True):
-    """When an invocation is expected. ``subject``: only one with these pairs counts as it. ``clusters``: one from each."""
+    """The schedule on which the gate expects a nightly run.
+
+    ``subject``: the labels that an invocation needs to count as that run. ``clusters``: a run is expected from each.
+    """
 
     cron: str
     timezone: str = "UTC"
@@ -66,25 +76,29 @@ class Nightly(Struct, frozen=True, kw_only=True):
     branches: tuple[str, ...] = ()
 
     def counts(self, subject: Mapping[str, str]) -> bool:
-        """Whether a run is the scheduled one. Unless ``subject`` names a branch, it must be of one of ``branches``."""
+        """Return whether an invocation with these subject labels counts as the nightly run.
+
+        Unless the schedule's own ``subject`` names a branch, the invocation must be on one of ``branches``.
+        """
         on_trunk = subject["branch"] in self.branches if "branch" in subject else "tag" not in subject
         return self.subject.items() <= subject.items() and (on_trunk or not self.branches or "branch" in self.subject)
 
 
 class Failures(Struct, frozen=True, kw_only=True):
-    """In how many of the last nights a scenario may have failed, whichever build it was."""
+    """The limit on how many of the most recent nights a scenario may have failed in, for any build."""
 
     at_most: int
     nights: int
 
 
 class Requirement(Struct, frozen=True, kw_only=True):
-    """Which scenarios a release needs, and how. ``scenarios`` are ids or globs; empty selections do not narrow.
+    """A selection of scenarios that a release must pass, and the conditions for a pass.
 
-    ``objectives`` empty: all of the scenario. ``severity``: this or a higher one. ``at_least``: so many scenarios must be
-    found. ``environment_class`` may be a glob; empty: any. ``runs``: so many runs must have passed. ``simulated``: results of a
-    simulated mesh count as if they were of a real one. ``failures``: of the subject's branch; None: only the subject counts.
-    ``clusters``: each of them must have passed by itself, as ``cluster`` in the subject of results tells.
+    ``scenarios`` are ids or globs, and an empty filter matches everything. ``objectives``: empty means all. ``severity``: the
+    minimum severity. ``at_least``: the minimum number of selected scenarios. ``environment_class``: a name or glob; empty means
+    any. ``runs``: the number of runs that must have passed. ``simulated``: simulated results count like real ones.
+    ``failures``: the limit on failed nights on the build's branch, or None if the policy sets none. ``clusters``: each must
+    pass separately, identified by the subject label ``cluster``.
     """
 
     id: str
@@ -105,10 +119,13 @@ class Requirement(Struct, frozen=True, kw_only=True):
 
 
 class Policy(Struct, frozen=True, kw_only=True):
-    """The whole of ``chaos-gate.yaml``. ``exercised_within``: how long ago a module may last have been under a fault, in an
-    environment of ``environment_class`` (a glob; empty: any); ``simulated``: a simulated one will do. ``branches``: the
-    protected ones, names or globs, as the document names them. ``files``: globs of the scenario files that count; empty means
-    all. ``own_branch``: the branch that the policy is read from, if git knows it. ``folder``: where the policy file lies."""
+    """A gate policy: the content of ``chaos-gate.yaml``, and where it was read from.
+
+    ``exercised_within``: by module, the longest allowed time since its last test with a fault, in an environment of
+    ``environment_class`` (a glob; empty means any). ``simulated``: a simulated environment counts for that. ``branches``: the
+    protected branches, as names or globs. ``files``: globs of the scenario files that count; empty means all. ``own_branch``:
+    the branch that the policy is read from, if git knows it. ``folder``: the policy file's directory.
+    """
 
     path: str
     digest: str
@@ -125,21 +142,21 @@ class Policy(Struct, frozen=True, kw_only=True):
     folder: str = "."
 
     def located(self, *, folder: str, own_branch: str) -> Policy:
-        """The same policy, with where it was read from."""
+        """Return the policy with the directory and branch that it was read from."""
         policy = structs.replace(self, folder=folder, own_branch=own_branch)
         nightly = policy.nightly and structs.replace(policy.nightly, branches=policy.default_branches)
         return structs.replace(policy, nightly=nightly)
 
     def protects(self, branch: str) -> bool:
-        """Whether a branch is a line of releases with a history of its own."""
+        """Return whether a branch counts as protected: a release line with its own history of results."""
         return protected(branch, self.branches) or self.reviews(branch)
 
     def reviews(self, branch: str) -> bool:
-        """Whether changes to a branch are reviewed, so that it may set limits."""
+        """Return whether changes to a branch are reviewed, so that it may set limits."""
         return branch in self.default_branches or any(fnmatchcase(branch, one) for one in self.branches)
 
     def protects_overrides(self, branch: str) -> bool:
-        """Whether overrides may be read from a branch. If the policy lists branches, only those count."""
+        """Return whether overrides may be read from a branch. If the policy lists branches, only those count."""
         return protected(branch, self.branches) if self.branches else branch in self.default_branches
 
     @property
@@ -151,24 +168,28 @@ class Policy(Struct, frozen=True, kw_only=True):
 
     @property
     def _literal_branches(self) -> tuple[str, ...]:
+        """The protected branch names that are not globs."""
         return tuple(one for one in self.branches or USUAL_BRANCHES if not set("*?[") & set(one))
 
     @property
     def cluster_count(self) -> int:
-        """How many results of a scenario one night brings."""
+        """The number of distinct required clusters, at least 1. One night produces this many results per scenario."""
         return len({name for one in self.requirements for name in one.clusters}) or 1
 
     @property
     def compared_clusters(self) -> tuple[str, ...]:
-        """Those that are compared with their own past."""
+        """The clusters whose results are compared with their own baseline."""
         return tuple(dict.fromkeys(name for one in self.requirements if one.regression for name in one.clusters))
 
     @property
     def trunks(self) -> tuple[str, ...]:
-        """Protected branches by their names: how a scenario stands there holds for every build of no protected one."""
+        """The default branches and other literally named protected branches.
+
+        Their scenario definitions apply to every build that is not on a protected branch.
+        """
         return tuple(dict.fromkeys((*self.default_branches, *self._literal_branches)))
 
 
 def protected(branch: str, branches: tuple[str, ...] = ()) -> bool:
-    """Whether a branch is one of those; without any, one that is usually protected."""
+    """Return whether a branch matches one of ``branches``, or one of the default patterns if there are none."""
     return any(fnmatchcase(branch, one) for one in branches or USUAL_BRANCHES)

@@ -1,4 +1,4 @@
-"""Files as they are at a ref of git: so policies and overrides come from the protected branch, not the commit under test."""
+"""Git commands for the gate, which reads policies and overrides from the protected branch, not the tested commit."""
 
 from __future__ import annotations
 
@@ -11,14 +11,17 @@ from meshkit_chaos.git import run_git, what_to_do
 
 
 class AtRef(Struct, frozen=True):
-    """``data`` None: there is no such file at the ref."""
+    """A file's content at a commit. ``data`` is None if the commit has no such file."""
 
     commit: str
     data: bytes | None
 
 
 def read_at(ref: str, path: Path, *, option: str) -> AtRef:
-    """Read a file of the repository around it, at a ref. Raises UsageError where there is no such repository or ref."""
+    """Read a file at a ref of the git repository that contains it.
+
+    ``option`` is the command-line option to name in errors. Raises UsageError if the repository or ref does not exist.
+    """
     folder = path.parent
     resolved = run_git(folder, "rev-parse", "--verify", "--quiet", "--end-of-options", f"{ref}^{{commit}}")
     if resolved.returncode != 0:

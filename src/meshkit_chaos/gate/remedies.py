@@ -1,4 +1,4 @@
-"""What would open a gate, as a command to type: the override that accepts just what was measured. Pure."""
+"""Suggested commands that would open a closed gate: reruns, and overrides that accept exactly what was measured."""
 
 from __future__ import annotations
 
@@ -21,14 +21,17 @@ from meshkit_chaos.history.model import PastScenario, RunContext
 from meshkit_chaos.slo import Duration
 
 _STEP: Final = 10**7
-"""A time is accepted in hundredths of a second, rounded up."""
+"""Accepted times are rounded up to hundredths of a second."""
 _USUAL: Final = 10**10
-"""Ns: the window where a failure was found at a chosen moment and names none."""
+"""The injection window to suggest if the failure occurred at a fixed offset and so has no window."""
 _WHO: Final = "--reason … --ticket … --author … --approver …"
 
 
 def override_commands(about: RequiredScenario, objectives: Sequence[str]) -> list[str]:
-    """Accept what all results say: the longest time, or the number of failed runs for objectives without a measured end."""
+    """Return the ``gate override`` commands that accept all failures of these objectives.
+
+    They accept the longest time, or the number of failed runs for an objective without a measured end.
+    """
     times: dict[str, int] = {}
     counts: dict[str, int] = {}
     for name in objectives:
@@ -43,7 +46,10 @@ def override_commands(about: RequiredScenario, objectives: Sequence[str]) -> lis
 
 
 def _passing_times(about: RequiredScenario, objective: str) -> list[int]:
-    """If the build passed by a looser limit, an override must accept those times too (see ``beyond_raised_limit``)."""
+    """Return an objective's measured times if the build raised its limit, because an override must cover them too.
+
+    See ``check_raised_limit``.
+    """
     if about.eased is None or all(one.objective != objective for one in about.eased.easings):
         return []
     found = (objective_of(run, objective) for result in about.every for run in result.runs)
@@ -51,27 +57,31 @@ def _passing_times(about: RequiredScenario, objective: str) -> list[int]:
 
 
 def measured_command(about: RequiredScenario, objective: str) -> str:
-    """Accept the longest time that was measured, although it kept the limit that it was judged by."""
+    """Return the command that accepts an objective's longest measured time, although it met the run's own limit."""
     found = (objective_of(run, objective) for result in about.own for run in result.runs)
     return _command(about, (objective,), _within(max((one.hi or 0 for one in found if one is not None), default=0)))
 
 
 def _within(longest: int) -> str:
+    """Format a time as a ``--within`` option, rounded up to hundredths of a second."""
     return f"--within {-(-longest // _STEP) / 100:g}s"
 
 
 def nights_command(about: RequiredScenario, objectives: Sequence[str], nights: int) -> str:
-    """Accept in how many nights objectives failed."""
+    """Return the ``gate override`` command that accepts a number of failed nights for these objectives."""
     return _command(about, objectives, f"--failing-runs {nights}")
 
 
 def moments_command(about: RequiredScenario, strikes: int, spread: int, *, cluster: str) -> str:
-    """Run a scenario so often, each time at another moment of its window."""
+    """Return the command that reruns a scenario ``repeats`` times at different offsets of an injection window."""
     return rerun_command(about, "--repeat", str(strikes), "--spread", str(Duration(spread or _USUAL)), cluster=cluster)
 
 
 def rerun_command(about: RequiredScenario, *more: str, cluster: str = "", runs: int = 0) -> str:
-    """Run a scenario for the build as it was run before: for this build if possible, and in this cluster."""
+    """Return the command that reruns a scenario for the build, with the options of an earlier run.
+
+    The options come from a run of this build if possible, and from ``cluster`` if one is given.
+    """
     one = _planned(about, cluster)
     if one is None or one.in_build is None:
         return _run(about, more, cluster, runs)
@@ -82,7 +92,7 @@ def rerun_command(about: RequiredScenario, *more: str, cluster: str = "", runs: 
 
 
 def defined_command(about: RequiredScenario, cluster: str = "") -> str:
-    """Run a scenario as the commit that sets the limits defines it."""
+    """Return the command that runs a scenario as defined by the commit that sets the limits."""
     return " && ".join([*_restore(_planned(about, cluster)), _run(about, (), cluster, 0)])
 
 
@@ -98,6 +108,7 @@ def with_environment_step(item: Item, about: RequiredScenario) -> Item:
 
 
 def _manual_steps(one: Defined) -> Iterator[str]:
+    """Describe the manual edits that a checkout of the build needs before it can run a required scenario."""
     commit = f"commit {one.commit[:12]}"
     if one.lacks:
         yield f"copy only {', '.join(one.lacks)} from {one.environment} of {commit} into {one.own_environment}"
@@ -109,18 +120,19 @@ def _manual_steps(one: Defined) -> Iterator[str]:
 
 
 def was_run_in(about: RequiredScenario, cluster: str) -> bool:
-    """Whether a command can be suggested for a cluster. Only an earlier run shows which environment it has."""
+    """Return whether an earlier run shows a cluster's environment, so that a command can be suggested for it."""
     return any(cluster_of(one) == cluster for one in about.models)
 
 
 def _planned(about: RequiredScenario, cluster: str) -> Defined | None:
-    """The required scenario, with what must be restored for the environment that the command will use."""
+    """Return the required scenario, with the files to restore for the environment that the command will use."""
     if (one := about.defined) is None:
         return None
     return about.with_env_option.get((one.file, one.scenario.id), {}).get(_context(about, cluster).environment, one)
 
 
 def _context(about: RequiredScenario, cluster: str) -> RunContext:
+    """Return the run options that a suggested command reuses from an earlier result."""
     model = _model(about, cluster)
     context = model.context if model is not None else RunContext()
     if model is not None and model not in (*about.own, *about.siblings):
@@ -134,8 +146,9 @@ def _context(about: RequiredScenario, cluster: str) -> RunContext:
 
 
 def _run(about: RequiredScenario, more: Sequence[str], cluster: str, runs: int) -> str:
+    """Build the ``meshkit-chaos run`` command for a required scenario, with its repeats and subject labels."""
     context, one = _context(about, cluster), about.defined
-    planned = one.scenario.repeats.up_to if one is not None else 1  # fewer would demand less
+    planned = one.scenario.repeats.up_to if one is not None else 1  # fewer repeats would be less strict
     if not more and (runs := runs or about.requirement.runs) > planned:
         more = ("--repeat", str(runs))
     if one is not None and not context.environment and not one.environment:
@@ -150,7 +163,10 @@ def _run(about: RequiredScenario, more: Sequence[str], cluster: str, runs: int) 
 
 
 def _model(about: RequiredScenario, cluster: str) -> PastScenario | None:
-    """The result whose options are repeated: the best one, unless only another environment is known to give a verdict."""
+    """Return the earlier result whose options a suggested command reuses.
+
+    That is the best candidate, unless only another environment is known to produce a verdict.
+    """
     models = [one for one in about.models if cluster in ("", cluster_of(one))]
     if not models or models[0] not in about.own:
         return next(iter(models), None)
@@ -162,12 +178,14 @@ def _model(about: RequiredScenario, cluster: str) -> PastScenario | None:
 
 
 def _restore(one: Defined | None) -> list[str]:
+    """Return the ``git restore`` command that fetches a scenario's files, or an empty list if none is needed."""
     if one is None or not one.restore:
         return []
     return [shlex.join(["git", "restore", "--source", one.commit[:12], "--", one.file, *one.needs])]
 
 
 def _command(about: RequiredScenario, objectives: Sequence[str], number: str) -> str:
+    """Build a ``gate override`` command for the build. ``accept_option`` is ``--within …`` or ``--failing-runs …``."""
     subject = about.subject
     digest = next(iter((*subject.digests, *subject.members.values())), "…")
     pairs = {"commit": subject.commit} if subject.commit else {"digest": digest}

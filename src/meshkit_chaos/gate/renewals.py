@@ -1,8 +1,8 @@
-"""How often an exception was made before: counted from what was ever in the file, not only from what still is. Pure.
+"""Counting of override renewals, from every override that was ever in the file.
 
-Takes what the log and the protected branch hold of earlier states of the file. So neither deleting old entries nor forcing
-the branch back makes a third override the first. A renewal is for the same scenario, objective and branch, and created within
-90 days of the end of the one before it. Where one names no protected branch, it may be of any.
+Earlier versions of the file come from the log and the protected branch, so neither deleting entries nor force-pushing the
+branch resets the count. A renewal has the same scenario, objective and branch, and is created within 90 days after the previous
+override expires. An override that names no protected branch matches any branch.
 """
 
 from __future__ import annotations
@@ -18,13 +18,14 @@ if TYPE_CHECKING:
     from meshkit_chaos.gate.log import LogEntry
 
 APART: Final = LONGEST_OVERRIDE
-"""What is created longer after the end of the one before it is an exception of its own."""
+"""An override that is created longer than this after the previous one expired is not a renewal."""
 
 State = tuple[Written, ...]
-"""What a file held at one time."""
+"""The overrides that the file contained at one time."""
 
 
 def state_of(file: Overrides) -> State:
+    """Summarise the current entries of an overrides file for counting renewals."""
     return tuple(
         Written(
             scenario=one.scenario,
@@ -39,9 +40,10 @@ def state_of(file: Overrides) -> State:
 
 
 def logged_states(entries: Iterable[LogEntry]) -> tuple[State, ...]:
-    """What decisions found in the file, oldest first. One that was read from nowhere in particular never counted.
+    """Return the overrides that each logged decision saw, oldest first.
 
-    A log tells no branch and no end: it may be of any branch, and last as long as an override can.
+    Overrides from an unprotected source never counted, and are skipped. The log records no branch and no expiry, so each
+    override is assumed to apply to any branch and to last as long as possible.
     """
     return tuple(
         tuple(
@@ -71,10 +73,10 @@ def with_renewals(
     used: Sequence[Sequence[State]] = (),
     protects: Callable[[str], bool] = _any_branch,
 ) -> Overrides:
-    """The same file; each entry knows how many it renews, and the file what was ever in it.
+    """Return the overrides file with each entry's renewal count, and with all overrides that it ever contained.
 
-    ``sources``: earlier states in git, oldest first. ``used``: the same from decisions, which show when an entry was used,
-    but not when it was written. ``protects``: whether a branch is a line of releases, and no new name for one.
+    ``sources``: earlier snapshots from git, oldest first. ``used``: snapshots from decisions, which show when an entry was
+    used, but not when it was written. ``protects``: whether a branch is a release line, rather than a new name for one.
     """
     known: dict[str, Written] = {}
     for state in (state_of(file), *(state for states in (*sources, *used) for state in states)):
@@ -92,7 +94,7 @@ def with_renewals(
 
 
 def across_renames(file: Overrides, names: Mapping[str, Sequence[str]]) -> Overrides:
-    """The same file, with the overrides that a scenario had under its other ids counted as its own."""
+    """Return the overrides file with renewal counts that include overrides under a scenario's other ids."""
     more = [
         structs.replace(one, scenario=name) for name, others in names.items() for one in file.seen if one.scenario in others
     ]
@@ -101,6 +103,7 @@ def across_renames(file: Overrides, names: Mapping[str, Sequence[str]]) -> Overr
     seen = (*file.seen, *more)
 
     def recounted(entry: Override) -> Override:
+        """Return the override with its renewal count raised to include other ids of its scenario."""
         own = next((one for one in file.seen if one.digest == entry.digest), None)
         place = {one.digest: number for number, one in enumerate(file.entries)}
         order = (entry.created, place[entry.digest])
@@ -111,17 +114,17 @@ def across_renames(file: Overrides, names: Mapping[str, Sequence[str]]) -> Overr
 
 
 def needs_second(file: Overrides, scenario: str, objective: str, *, branch: str, now: int) -> bool:
-    """Whether an override that is written now needs a second approver."""
+    """Return whether a new override for this objective would be a renewal that needs a second approver."""
     fresh = Written(scenario=scenario, objective=objective, digest="", branch=branch, created=now, expires=now)
     return _renewed(fresh, file.seen) >= MOST_ALONE
 
 
 MOST_ALONE: Final = 2
-"""From this renewal on, one approver is not enough."""
+"""The renewal from which one approver is no longer enough."""
 
 
 def _renewed(entry: Written, earlier: Iterable[Written]) -> int:
-    """How many come before it in one row, in which none is long after the end of the others."""
+    """Count the earlier overrides of the same objective that precede an entry in a chain without a long gap."""
     same = (one for one in earlier if (one.scenario, one.objective) == (entry.scenario, entry.objective))
     row = [one for one in same if not one.branch or not entry.branch or one.branch == entry.branch]
     began, count = entry.created, 0
@@ -133,5 +136,5 @@ def _renewed(entry: Written, earlier: Iterable[Written]) -> int:
 
 
 def _until(states: Sequence[State], own: str) -> Sequence[State]:
-    """Those from before the entry was first there."""
+    """Return the snapshots from before the override with this digest first appeared."""
     return states[: next((place for place, state in enumerate(states) if any(one.digest == own for one in state)), len(states))]

@@ -1,4 +1,4 @@
-"""Work out which files a checkout of the build needs from a later commit, so that the required scenarios can run in it."""
+"""Planning of the files that a checkout of the build needs from a later commit to run the required scenarios."""
 
 from __future__ import annotations
 
@@ -26,7 +26,10 @@ _PLACEHOLDER: Final = re.compile(r"\$\{[^{}\s]+\}")
 
 
 class Restores:
-    """``build`` is the build's full hash, or empty if git does not know it. ``built`` are the build's own scenarios."""
+    """A planner for the files that a checkout of the build must restore to run each required scenario.
+
+    ``build`` is the build's full hash, or empty if git does not know it. ``built`` are the build's own scenarios.
+    """
 
     def __init__(self, build: str, built: Sequence[Defined], environment: EnvironmentAt) -> None:
         self._build, self._built, self._environment = build, built, environment
@@ -36,11 +39,12 @@ class Restores:
         self._scripts = cache(self._changed_scripts)
 
     def planned(self, defined: Sequence[Defined]) -> tuple[Defined, ...]:
-        """Add to each required scenario what a suggested command must restore."""
+        """Return the required scenarios, each with the files that a suggested command must restore."""
         restored = {(one.file, one.commit) for one in defined if self._differs(one)}
         in_build = {name: one.file for name, one in self._same_id.items()} if self._build else None
 
         def plan(one: Defined) -> Defined:
+            """Return one required scenario with its restore details filled in."""
             # Restoring a file from one commit removes the scenarios that another commit added to it.
             restore = self._differs(one) or any(file == one.file and commit != one.commit for file, commit in restored)
             files = {one.scenario.id: one.file} if (one.file, one.scenario.id) in self._same_file else in_build
@@ -52,7 +56,7 @@ class Restores:
         return tuple(map(plan, defined))
 
     def with_env_option(self, one: Defined, path: str) -> Defined:
-        """Plan again for a run with ``--env path``."""
+        """Return a scenario with its restore details planned again for a run with ``--env path``."""
         required, own = (self._environment(path, commit) for commit in (one.commit, self._build))
         weaker = required is not None and own is not None and bool(environment_easings(required, own))
         one = structs.replace(one, environment=path, needs=(), own_environment="", lacks=())
@@ -60,11 +64,15 @@ class Restores:
         return self._with_environment(one, path if own is not None else "")
 
     def _differs(self, one: Defined) -> bool:
+        """Return whether the build lacks a required scenario or has another version of it."""
         own = self._same_file.get((one.file, one.scenario.id))
         return own is None or (own.scenario, own.environment) != (one.scenario, one.environment) or self._is_stricter(one)
 
     def _is_stricter(self, one: Defined) -> bool:
-        """Whether a run of the build's own version would not count. A tighter limit can be applied to the measured time."""
+        """Return whether the required scenario is so much stricter that a run of the build's version would not count.
+
+        A tighter time limit alone does not matter, because it can be applied to the measured time.
+        """
         own = self._same_file.get((one.file, one.scenario.id)) or self._same_id.get(one.scenario.id)
         if own is None or one.commit == self._build:
             return False
@@ -74,7 +82,7 @@ class Restores:
         return any(not easing.objective for easing in easings(one.scenario, own.scenario))
 
     def _own_environment(self, one: Defined) -> str:
-        """Return the build's file for the system that a scenario tests, or nothing if that system is new."""
+        """Return the path of the build's environment file for the system that a scenario tests. Empty if it has none."""
         required = self._environment(one.environment, one.commit)
         if required is None:
             return ""
@@ -88,6 +96,7 @@ class Restores:
         return min((*moved, *alike), key=lambda path: len(environment_easings(required, others[path])), default="")
 
     def _with_environment(self, one: Defined, own_path: str) -> Defined:
+        """Return a scenario with the environment files, keys and scripts that the build's checkout needs for it."""
         if not self._build or one.commit == self._build or not one.restore:
             return one
         needs, own_environment, lacks = self._means(one.file, one.commit, one.environment, own_path)
@@ -103,7 +112,10 @@ class Restores:
         return tuple(dict.fromkeys(changed))
 
     def _means_of(self, file: str, commit: str, path: str, own_path: str) -> tuple[tuple[str, ...], str, tuple[str, ...]]:
-        """Return ``needs``, ``own_environment`` and ``lacks``. The build's settings of the system are never replaced."""
+        """Return the files to restore, the build's environment file to use, and the keys to copy into that file.
+
+        The build's settings of the system under test are never replaced.
+        """
         required, own = self._environment(path, commit), self._environment(own_path, self._build)
         scripts = self._added_files(file, commit)
         if required is None:
@@ -122,7 +134,10 @@ class Restores:
         return scripts, own_path, lacks
 
     def _metrics_page(self, required: EnvironmentDescription, commit: str, *, unless: Iterable[str]) -> tuple[str, ...]:
-        """Queries are checked against the saved page, so a newer scenario needs the newer page."""
+        """Return the environment's saved metrics page if it changed since the build and is not in ``exclude``.
+
+        Queries are checked against the saved page, so a newer scenario needs the newer page.
+        """
         if required.metrics is None or not required.metrics.exposition:
             return ()
         page = os.path.normpath(Path(required.path).parent / required.metrics.exposition)
@@ -133,7 +148,7 @@ class Restores:
         return self._named_files(self._text(file, text_at or commit), file, commit, status="A")
 
     def _named_files(self, text: str, file: str, commit: str, *, status: str) -> tuple[str, ...]:
-        """Return the files with a git status that a text from ``file`` names, except for environment files."""
+        """Return the files with a git status that ``text``, taken from ``file``, refers to, except environment files."""
         changed = [name for name, letter in self._changes(commit).items() if letter == status and name != file]
         words = {word.removeprefix("${environment.dir}/") for word in _WORD.findall(text)}
         globs = {_PLACEHOLDER.sub("*", word) for word in words}
@@ -143,7 +158,7 @@ class Restores:
         return tuple(name for name in found if self._environment(name, commit) is None)
 
     def _changes_until(self, commit: str) -> dict[str, str]:
-        """Map each file that a commit has in another version than the build to git's status letter."""
+        """Map each file that was added or modified between the build and a commit to git's status letter."""
         top = git_text(Path(), "rev-parse", "--show-toplevel")
         options = ("--name-status", "--no-renames", "--no-relative", "--diff-filter=AM", "-z")
         words = git_text(Path(), "diff", *options, self._build, commit).split("\0")
@@ -151,4 +166,5 @@ class Restores:
 
 
 def _text(path: str, commit: str) -> str:
+    """Return the text of a file at a commit, or an empty string if git has no such file."""
     return run_git(Path(), "cat-file", "blob", f"{commit}:./{path}").stdout.replace(b"\0", b"").decode(errors="replace")

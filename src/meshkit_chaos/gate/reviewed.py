@@ -1,4 +1,4 @@
-"""Whether a ref of git is of a protected branch, so that what is read there was reviewed; and earlier states of a file."""
+"""Git checks of whether an overrides file was read from a protected branch, and access to its earlier versions."""
 
 from __future__ import annotations
 
@@ -12,16 +12,17 @@ from meshkit_chaos.gate.policy import Policy
 from meshkit_chaos.git import git_text, run_git
 
 _MOST: Final = 200
-"""So many earlier states of a file are looked at, the newest."""
+"""The number of a file's newest versions that are read."""
 _HEADS: Final = "refs/heads/"
 _REMOTES: Final = "refs/remotes/"
 
 
 class CommitPlace(Struct, frozen=True, kw_only=True):
-    """Where a commit stands. ``branch``: the protected one, empty for none; ``instead``: in words, where there is none.
+    """The position of a commit relative to the protected branches.
 
-    ``beneath``: the tip of a protected branch that differs from the commit in this one file only: what was approved in the run
-    stands on top of it.
+    ``branch``: the protected branch that contains it, or empty. ``instead``: a description of where it is otherwise.
+    ``beneath``: the tip of a protected branch from which the commit differs only in the overrides file, as it does after an
+    approval in the CI run.
     """
 
     branch: str = ""
@@ -30,7 +31,10 @@ class CommitPlace(Struct, frozen=True, kw_only=True):
 
 
 def place_of(ref: str, commit: str, file: Path, *, policy: Policy) -> CommitPlace:
-    """An override raises a limit, so a branch that is only named like a release branch cannot grant one."""
+    """Determine whether a ref is on a branch that may grant overrides.
+
+    An override raises a limit, so a branch that is only named like a release branch cannot grant one.
+    """
     protects = policy.protects_overrides
     named = git_text(file.parent, "rev-parse", "--symbolic-full-name", ref)
     if named.startswith((_HEADS, _REMOTES)):
@@ -45,11 +49,12 @@ def place_of(ref: str, commit: str, file: Path, *, policy: Policy) -> CommitPlac
 
 
 def _branch(ref: str) -> str:
-    """``refs/remotes/origin/release/1.1`` → ``release/1.1``"""
+    """Return the branch name of a full ref: ``release/1.1`` for ``refs/remotes/origin/release/1.1``."""
     return ref.removeprefix(_HEADS) if ref.startswith(_HEADS) else ref.removeprefix(_REMOTES).partition("/")[2]
 
 
 def _beneath(commit: str, file: Path, protects: Callable[[str], bool]) -> Iterator[str]:
+    """Yield the tips of protected branches that a commit builds on and differs from only in ``file``."""
     tips = git_text(file.parent, "for-each-ref", "--format=%(objectname) %(refname)", _HEADS, _REMOTES)
     for line in tips.splitlines():
         tip, _, ref = line.partition(" ")
@@ -61,7 +66,7 @@ def _beneath(commit: str, file: Path, protects: Callable[[str], bool]) -> Iterat
 
 
 def hides_revocations(folder: Path, policy: Policy) -> bool:
-    """Whether the policy lists further branches, and this clone was made to fetch only some, as with ``--single-branch``."""
+    """Return whether the clone fetches only some of the policy's branches, as with ``--single-branch``."""
     fetched = git_text(folder, "config", "--get-all", "remote.origin.fetch").split()
     sources = {one.lstrip("+").partition(":")[0].removeprefix(_HEADS) for one in fetched}
     others = set(policy.branches).difference(policy.default_branches, sources)
@@ -69,7 +74,7 @@ def hides_revocations(folder: Path, policy: Policy) -> bool:
 
 
 def revoking_states(file: Path, policy: Policy) -> Iterator[bytes]:
-    """Each version of the file that may hold a revocation, on the branches that may grant overrides or in their past."""
+    """Yield each version of the overrides file that may hold a revocation, from reviewed branches and their history."""
     listed = git_text(file.parent, "for-each-ref", "--format=%(objectname) %(refname)", _HEADS, _REMOTES).splitlines()
     tips = dict.fromkeys(tip for tip, ref in map(str.split, listed) if policy.reviews(_branch(ref)))
     if not tips:
@@ -82,7 +87,7 @@ def revoking_states(file: Path, policy: Policy) -> Iterator[bytes]:
 
 
 def earlier_states(commit: str, file: Path) -> Iterator[bytes]:
-    """What the file held up to a commit, oldest first. What a shallow checkout does not hold is not known."""
+    """Yield a file's content at each change up to a commit, oldest first. A shallow clone gives fewer versions."""
     listed = git_text(file.parent, "log", "--full-history", f"--max-count={_MOST}", "--format=%H", commit, "--", file.name)
     for one in reversed(listed.splitlines()):
         shown = run_git(file.parent, "cat-file", "blob", f"{one}:./{file.name}")

@@ -1,4 +1,4 @@
-"""Check that the runs recorded for a build used the settings that the build has in its environment file.
+"""The check that a build's recorded runs used the settings in the build's own environment file.
 
 The gate cannot verify ``--subject commit=…``, but a record holds the environment that was deployed. A pass with the settings of
 another commit does not count. Any other difference, such as ``--var``, is the operator's choice, and the decision shows it.
@@ -56,7 +56,10 @@ def with_run_settings(evidence: Evidence, policy: Policy, forms: Forms) -> Evide
 
 
 def _copies_of_other_commits(evidence: Evidence, forms: Forms, results: Iterable[PastScenario]) -> Iterator[str]:
-    """Yield the values of ``--env`` that a suggested command must not repeat. ``results`` are newest first."""
+    """Yield the ``--env`` values with another commit's settings, which a suggested command must not reuse.
+
+    ``results`` are newest first.
+    """
     samples = {one.context.environment: one for one in reversed(list(results)) if one.runs and one.context.environment}
     for path, sample in samples.items():
         run = _compared(evidence, forms, sample) if forms.own_environment(path) is None else None
@@ -65,7 +68,7 @@ def _copies_of_other_commits(evidence: Evidence, forms: Forms, results: Iterable
 
 
 def _settings_key(result: PastScenario) -> tuple[str, tuple[str, ...]]:
-    """Results with the same key ran in the same environment, so one record is enough for all of them."""
+    """Return a key that is equal for results from the same environment, so that one record serves all of them."""
     return result.context.settings or result.invocation, result.context.options
 
 
@@ -101,6 +104,7 @@ class _Run:
         return next((f"{one.path} of commit {commit[:12]}" for commit, one in used), "")
 
     def differences(self) -> Iterator[str]:
+        """Describe each variable and setting in which the run differs from the build's environment file."""
         for name in self.ran.given:
             if self.own.vars.get(name, self.ran.vars[name]) != self.ran.vars[name]:
                 yield f"--var {name}={self.ran.vars[name]}, but the build's {self.own.path} has {self.own.vars[name]!r}"
@@ -109,7 +113,10 @@ class _Run:
 
 
 def _compared(evidence: Evidence, forms: Forms, result: PastScenario) -> _Run | None:
-    """Find the build's version of the file that a run used. If the build has none, take the file of the scenario."""
+    """Pair the environment that a result ran in with the build's version of that file, or return None.
+
+    If the build lacks that file, the environment file of the scenario is used.
+    """
     record = forms.recorded(result.invocation)
     ran = record.environments.get(result.scenario) if record is not None else None
     if ran is None or evidence.files is None:
@@ -127,4 +134,5 @@ def _compared(evidence: Evidence, forms: Forms, result: PastScenario) -> _Run | 
 
 
 def _without_options(ran: EnvironmentDescription, file: EnvironmentDescription) -> EnvironmentDescription:
+    """Return a run's environment with each ``--var`` value reset to the value in ``file``."""
     return structs.replace(ran, vars=ran.vars | {name: file.vars[name] for name in ran.given if name in file.vars})

@@ -1,8 +1,8 @@
-"""Whether what failed under another commit was the very same program with the very same settings. Pure.
+"""Detection of failures under other commits that ran the same program with the same settings as the build.
 
-Binaries that an environment declares are known by their digests alone. Of others the digest says less: an interpreter stays the
-same while what it runs changes, and a server's settings are half of a build. So the environment has to be the same, too, and
-so do the configuration files that it names.
+Binaries that an environment declares are identified by their digests alone. For other binaries, the digest is not enough: an
+interpreter stays the same while its script changes, and a server's settings are half of a build. So the environment, and the
+configuration files that it names, must be the same too.
 """
 
 from __future__ import annotations
@@ -34,7 +34,10 @@ _SEPARATORS: Final = re.compile(r"""[\s=,:'"]""")
 
 
 def with_same_builds(evidence: Evidence, reader: HistoryReader, policy: Policy, subject: Subject, forms: Forms) -> Evidence:
-    """The same evidence, with failures of the subject's own bytes under other commits. By digest they are its own anyway."""
+    """Return the evidence with the failures of the build's binaries and settings under other commits.
+
+    With ``match: digest``, those failures already belong to the build.
+    """
     newest = {name: results[0] for name, results in evidence.tested.items() if _digests(results[0])}
     if policy.match == "digest" or not newest:
         return _without_withdrawn_tests(evidence, forms)
@@ -68,6 +71,7 @@ def _without_withdrawn_tests(evidence: Evidence, forms: Forms) -> Evidence:
 
 
 def _is_withdrawn(failed: PastScenario, required: Scenario, evidence: Evidence, forms: Forms) -> bool:
+    """Return whether a failure occurred only under a limit or fault that the required scenario no longer has."""
     if would_pass(failed, {one.id: one.within.ns for one in required.objectives if one.within is not None}):
         return True
     record = forms.recorded(failed.invocation)
@@ -77,6 +81,7 @@ def _is_withdrawn(failed: PastScenario, required: Scenario, evidence: Evidence, 
 
 
 def _same_settings(failed: PastScenario, own: PastScenario, forms: Forms) -> bool:
+    """Return whether two results ran in equal environments, with no known change to the files that those refer to."""
     environment = _place(forms.recorded, own)
     if environment is None or not _one_mesh(_place(forms.recorded, failed), environment):
         return False
@@ -105,29 +110,32 @@ def _named_files(environment: EnvironmentDescription) -> set[str]:
 
 
 def _filled(environment: EnvironmentDescription, text: str) -> str:
+    """Replace each ``${var.NAME}`` in a text with the environment's value."""
     return _VARIABLE.sub(lambda found: environment.vars.get(found[1], ""), text)
 
 
 def _place(recorded: Callable[[str], Recorded | None], result: PastScenario) -> EnvironmentDescription | None:
+    """Return the environment in which a result ran, or None if its record is unavailable."""
     told = recorded(result.invocation)
     return told.environments.get(result.scenario) if told is not None else None
 
 
 def _digests(result: PastScenario) -> frozenset[tuple[str, str]]:
-    """Of real members whose binaries nobody declared."""
+    """Return the binary digest of each member, or an empty set if the result is simulated or declares its executables."""
     if result.simulated or any(run.executables for run in result.runs):
         return frozenset()
     return frozenset(pair for run in result.runs for pair in run.binaries.items())
 
 
 def _one_mesh(first: EnvironmentDescription | None, second: EnvironmentDescription | None) -> bool:
+    """Return whether two environments run the same compiled programs with the same settings."""
     if first is None or second is None or not all(_compiled(first, member.command) for member in first.members):
         return False
     return all(getattr(first, key) == getattr(second, key) for key in ("members", "dependencies", "vars", "env", "joined"))
 
 
 def _compiled(place: EnvironmentDescription, command: tuple[str, ...]) -> bool:
-    """Whether the program is known, and is none that runs another one's text."""
+    """Return whether a command names a program that is not a known interpreter or shell."""
     program = _filled(place, command[0]) if command else ""
     name = program.rpartition("/")[2]
     return bool(name) and not _INTERPRETERS.fullmatch(name)

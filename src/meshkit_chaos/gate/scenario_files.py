@@ -1,4 +1,7 @@
-"""The scenario files of a commit. They define what a release requires; history only supplies evidence. Pure."""
+"""The data model of a commit's scenario files.
+
+They define what a release requires. The history only supplies evidence.
+"""
 
 from __future__ import annotations
 
@@ -14,13 +17,14 @@ from meshkit_chaos.scenario.model import Scenario
 
 
 class Defined(Struct, frozen=True, kw_only=True):
-    """A scenario in ``file`` at ``commit``. ``was`` is its former id.
+    """A scenario as defined in ``file`` at ``commit``, with what a checkout of the build needs in order to run it.
 
-    ``environment`` is the path of the environment that its file names. ``needs``: the other files that a checkout of the
-    build must restore with the scenario file.
-    ``restore``: a checkout of the build may hold another version of the scenario, or none. ``in_build``: the build's file
-    for each scenario id that it has; None if git does not know the build. ``stricter``: a run of the build's own version
-    would not count.
+    ``was`` is its former id. ``environment`` is the path of the environment that its file names. ``needs``: the other files
+    that a checkout of the build must restore with the scenario file.
+
+    ``restore``: a checkout of the build may hold another version of the scenario, or none. ``in_build``: the build's file for
+    each scenario id that it has; None if git does not know the build. ``stricter``: a run of the build's own version would not
+    count.
 
     An environment file also holds the settings of the system under test, so a run with another commit's file may not test the
     build. ``own_environment``: the build's own file, to be used instead. ``lacks``: what must be copied into that file.
@@ -52,7 +56,7 @@ class Defined(Struct, frozen=True, kw_only=True):
 
     @property
     def labels(self) -> PastScenario:
-        """What a requirement selects by, in the form in which history has it."""
+        """The scenario's id, tags, modules and severity, as a placeholder result that requirements can select from."""
         one = self.scenario
         return PastScenario(
             invocation="",
@@ -80,14 +84,15 @@ class UnknownLimits(Struct, frozen=True, kw_only=True):
 
 
 class ScenarioFiles(Struct, frozen=True, kw_only=True):
-    """``where`` names the commit, and ``why`` explains why it counts. ``invalid`` lists the files that do not load.
+    """The scenarios that git defines for a build, and where they were read.
 
-    ``renames``: scenarios of earlier commits that had a ``was``. A second rename replaces it, and the id may never have run.
-    ``unmatched``: entries of the policy's ``files`` that match no scenario file on the policy's own branch. ``invalid_in``:
-    whose files do not load. ``unlisted``: the release branch that is held to its fork point.
-    ``on_trunk``: for a release branch, the scenarios of the policy's own branch, whose ids and tags the policy uses.
-    ``moved``: the build's YAML files that the policy's own branch lacks, with their new paths if git knows them.
-    ``of_build``: the paths of the build's own scenario files.
+    ``where`` names the commit, and ``why`` explains why it counts. ``invalid`` lists the files that do not load, and
+    ``invalid_in`` names the commit or build that has them. ``renames``: scenarios of earlier commits that had a ``was``,
+    because a second rename replaces it and that id may never have run. ``unmatched``: entries of the policy's ``files`` that
+    match no scenario file on the policy's own branch. ``unlisted``: the release branch that keeps the limits of its fork point.
+    ``on_trunk``: for a release branch, the scenarios of the policy's own branch, whose ids and tags the policy uses. ``moved``:
+    the build's YAML files that the policy's own branch lacks, with their new paths if git knows them. ``of_build``: the paths
+    of the build's own scenario files.
     """
 
     where: str
@@ -104,7 +109,10 @@ class ScenarioFiles(Struct, frozen=True, kw_only=True):
     of_build: tuple[str, ...] = ()
 
     def or_list_branch(self, default_branch: str) -> str:
-        """Advice to list the release branch, whose fork point cannot be changed. Empty for other builds."""
+        """Return advice to list the release branch in the policy, because its fork point cannot be changed.
+
+        Empty unless the build is on an unlisted release branch.
+        """
         if not self.unlisted:
             return ""
         branches = f"branches: [{default_branch}, {self.unlisted}]"
@@ -115,7 +123,7 @@ class ScenarioFiles(Struct, frozen=True, kw_only=True):
         return tuple(definition for definition in self.defined if definition.scenario.id == scenario)
 
     def find(self, scenario: str, *, file: str = "") -> Defined | None:
-        """A scenario by its id. If several files have that id, the one in ``file`` is preferred."""
+        """Return the scenario with this id, or None. If several files have the id, the one in ``file`` is preferred."""
         found = self.variants(scenario)
         return next((one for one in found if one.file == file.removeprefix("./")), found[0] if found else None)
 

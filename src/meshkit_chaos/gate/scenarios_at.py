@@ -1,4 +1,4 @@
-"""Read scenario files from git, for one decision about one build."""
+"""Loading of scenario and environment files from git, for one gate decision about one build."""
 
 from __future__ import annotations
 
@@ -42,7 +42,10 @@ _MOST_VERSIONS: Final = 20
 
 
 class ScenariosAt:
-    """``ref`` is what the policy is read from. ``commit`` is the build's full hash, or empty if git does not know it."""
+    """A cached reader of the scenario and environment files in git that apply to one build.
+
+    ``ref`` is the ref that the policy is read from. ``commit`` is the build's full hash, or empty if git does not know it.
+    """
 
     def __init__(self, policy: Policy, ref: str, *, commit: str = "", unfetched: UnknownLimits | None = None) -> None:
         self._unfetched = unfetched
@@ -54,7 +57,7 @@ class ScenariosAt:
         self.files = cache(self._files)
 
     def holds(self, file: str, scenario: str, branch: str) -> bool | None:
-        """Whether a branch has a scenario that was run from ``file``. None if the repository never had that file."""
+        """Return whether a branch has a scenario that ran from ``file``, or None if git never had that file."""
         files = self.files(branch)
         if files.find(scenario) is not None:
             return True
@@ -65,7 +68,7 @@ class ScenariosAt:
         return False if git_text(Path(), "log", "-1", "--format=%H", *commits, "--", f":(literal){file}") else None
 
     def in_build(self, path: str) -> bool | None:
-        """Whether the build has a file. None if no commit of this clone has it, or git does not know the build."""
+        """Return whether the build has a file, or None if no commit of this clone has it or git does not know the build."""
         if not self._commit or Path(path).is_absolute():
             return None
         if git_text(Path(), "ls-tree", self._commit, "--", path):
@@ -88,7 +91,7 @@ class ScenariosAt:
         return self._restores().with_env_option(one, path)
 
     def committed(self, ran: Recorded, scenario: str, branch: str) -> Committed | None:
-        """A scenario and the environment in which it ran, as a branch has them. None if it lacks the scenario."""
+        """Return a branch's version of a recorded scenario and its environment, or None if the branch lacks the scenario."""
         if (found := self.files(branch).find(scenario, file=ran.file)) is None:
             return None
         used = ran.environments.get(scenario)
@@ -104,7 +107,11 @@ class ScenariosAt:
     def _required_environment(
         self, ran: Recorded, used: EnvironmentDescription, found: Defined
     ) -> EnvironmentDescription | None:
-        """``--env`` is the operator's choice. But a build cannot lower its limits by naming another environment in its file."""
+        """Return the committed environment that a run's environment must be compared with.
+
+        ``--env`` is the operator's choice. But a build cannot relax its limits by naming another environment in its scenario
+        file.
+        """
         file = os.path.normpath(ran.file)
         of_repository = file == found.file or (self._commit and file in self._loaded(self._commit))
         named = self._environment(found.environment, found.commit) if found.environment else None
@@ -122,9 +129,11 @@ class ScenariosAt:
             yield from (definition.labels for definition in self._defined(commit))
 
     def _source_of(self, branch: str) -> LimitSource:
+        """Return the commit that sets the limits if the build is on ``branch``."""
         return limit_source(self._policy, self._ref, branch=branch, commit=self._commit, folder=self._folder)
 
     def _files(self, branch: str) -> ScenarioFiles:
+        """Collect the scenarios that apply if the build is on ``branch``: those of the limit source and any additions."""
         source = self._source(branch)
         defined = self._defined(source.commit)
         added = _new(self._defined(source.base), _ids(defined))
@@ -155,12 +164,13 @@ class ScenariosAt:
         )
 
     def _as_reviewed(self, added: Sequence[Defined]) -> list[Defined]:
-        """A scenario that an unlisted release branch backported has the limits of the policy's own branch."""
+        """Replace the scenarios that an unlisted release branch backported with the versions on the policy's own branch."""
         trunk = ScenarioFiles(where="", defined=tuple(self._defined(self._source("").commit)))
         found = (trunk.find(one.scenario.id, file=one.file) or one for one in added)
         return list({(one.file, one.scenario.id): one for one in found}.values())
 
     def _unmatched(self) -> tuple[str, ...]:
+        """Return the entries of the policy's ``files`` that match no scenario file."""
         if not self._policy.files or not (trunk := self._source("").commit):
             return ()
         top = Path(git_text(self._folder, "rev-parse", "--show-toplevel"))
@@ -171,7 +181,7 @@ class ScenariosAt:
         return tuple(pattern for pattern in self._policy.files if not any(_matches(name, (pattern,)) for name in names))
 
     def _renames(self, source: LimitSource, defined: Iterable[Defined]) -> tuple[Defined, ...]:
-        """Walks the history of the scenario files, so a ``was`` counts after it was removed or its file moved."""
+        """Return the scenarios of earlier commits that had a ``was``, so that it counts after it was removed or moved."""
         tips = [*filter(None, (source.commit, source.additions, self._source("").commit))]
         paths = dict.fromkeys((*(f":(literal){one.file}" for one in defined), *_deleted_files(tips)))
         search = ("log", "--format=%H", "--full-history", f"--max-count={_MOST_RENAMES}", "-G", _WAS, *tips, "--", *paths)
@@ -179,6 +189,7 @@ class ScenariosAt:
         return tuple(one for commit in commits for one in self._defined(commit) if one.was)
 
     def _defined(self, commit: str) -> list[Defined]:
+        """Return the scenarios in a commit's valid scenario files."""
         found: list[Defined] = []
         for path, file in self._loaded(commit).items() if commit else ():
             if file is not None:
@@ -196,7 +207,7 @@ class ScenariosAt:
         return tuple(filter(None, names.split("\0")))
 
     def _load(self, commit: str) -> dict[str, ScenarioFile | None]:
-        """The scenario files of a commit, by their paths from the working directory. None for one that does not load."""
+        """Load a commit's scenario files, by path relative to the working directory. An invalid file maps to None."""
         from meshkit_chaos.scenario.load import load_scenarios  # noqa: PLC0415  # a gate without git reads no scenarios
 
         top = Path(git_text(self._folder, "rev-parse", "--show-toplevel"))
@@ -208,6 +219,7 @@ class ScenariosAt:
         return loaded
 
     def _candidates(self, commit: str) -> list[str]:
+        """Return the paths at a commit that may be scenario files and that the policy's ``files`` select."""
         found = git_text(
             self._folder, "grep", "--full-name", "-lzFw", "-e", "objectives", "-e", "scenarios", commit, "--", *_SUFFIXES
         )
@@ -219,7 +231,7 @@ class ScenariosAt:
         return [name for name in names if _matches(name, patterns) or _matches(moved.get(name, name), patterns)]
 
     def _binary_files(self, commit: str) -> list[str]:
-        """Git takes UTF-16 for binary, and finds no word in it."""
+        """Return the YAML and JSON files that git treats as binary, such as UTF-16, in which it cannot search for words."""
         every, text = (
             git_text(self._folder, "grep", "--full-name", "-lz", option, "-e", "", commit, "--", *_SUFFIXES).split("\0")
             for option in ("--text", "-I")
@@ -227,6 +239,7 @@ class ScenariosAt:
         return sorted(set(every) - set(text))
 
     def _gone_from_trunk(self) -> dict[str, str]:
+        """Map the build's YAML and JSON files that the trunk lacks to their new paths, or to an empty string."""
         if not self._commit or not (tip := self._source("").commit):
             return {}
         deleted = ("diff", "--name-only", "--no-renames", "--diff-filter=D", "--no-relative", "-z", self._commit, tip)
@@ -235,14 +248,17 @@ class ScenariosAt:
         return {os.path.relpath(top / name): os.path.relpath(top / moved[name]) if name in moved else "" for name in names}
 
     def _moved_since(self, commit: str) -> dict[str, str]:
-        """The new paths of files that moved on the policy's branch. The policy lists those, not a release branch's paths."""
+        """Map the files that moved on the policy's branch since a commit to their new paths.
+
+        The policy lists the new paths, not those of a release branch.
+        """
         renames = ("diff", "--name-status", "--find-renames", "--diff-filter=R", "--no-relative", "-z")
         words = git_text(self._folder, *renames, commit, self._source("").commit, "--", *_SUFFIXES).split("\0")
         return dict(zip(words[1::3], words[2::3], strict=False))
 
 
 def _deleted_files(tips: Sequence[str]) -> list[str]:
-    """Pathspecs of the files that were last deleted or moved, and that may have been scenario files."""
+    """Return pathspecs for the most recently deleted or moved files that may have been scenario files."""
     search = ("log", "--format=", "--name-only", "-z", "--no-renames", "--no-relative", "--diff-filter=D")
     names = git_text(Path(), *search, f"--max-count={_MOST_MOVES}", *tips, "--", *_SUFFIXES).split("\0") if tips else ()
     return [f":(top,literal){name}" for name in names if name][:_MOST_MOVES]
@@ -257,10 +273,12 @@ def _ids(defined: Iterable[Defined]) -> set[str]:
 
 
 def _new(defined: Iterable[Defined], taken: set[str]) -> list[Defined]:
+    """Return the scenarios whose current and former ids are both missing from ``known_ids``."""
     return [one for one in defined if taken.isdisjoint((one.scenario.id, one.was))]
 
 
 def _environment(path: str, commit: str) -> EnvironmentDescription | None:
+    """Load an environment file at a commit, or return None if it is missing or invalid."""
     from meshkit_chaos.scenario.load import load_environment  # noqa: PLC0415  # only with a ref
 
     if not path or not commit or Path(path).is_absolute():

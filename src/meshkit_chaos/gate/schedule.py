@@ -1,4 +1,4 @@
-"""When an invocation was expected, by the policy's schedule. Pure: the instants come in and go out as wall-clock ns."""
+"""Calculation of when the policy's nightly run was due. All times are ns since the epoch."""
 
 from __future__ import annotations
 
@@ -17,14 +17,14 @@ if TYPE_CHECKING:
 
 _UNIVERSAL: Final = frozenset({"UTC", "Etc/UTC", "Zulu", "Etc/Zulu", "Universal", "UCT", "Etc/UCT", "Etc/Universal"})
 _EVERYWHERE: Final = ("Europe/London", "America/New_York", "Asia/Tokyo")
-"""Zones that no set of data leaves out."""
+"""Zones that every time zone database contains."""
 _INSTALL: Final = "install the package tzdata in the image (apk, apt-get, or pip install tzdata), or write the schedule in UTC"
 
 
 def zone(name: str) -> tzinfo:
-    """A time zone by its name; UTC needs no data of the system.
+    """Return the time zone with this name. UTC needs no system data.
 
-    Raises ValueError where there is no such zone, CannotRun where this machine has no data of time zones at all.
+    Raises ValueError for an unknown zone, and CannotRun if this machine has no time zone data at all.
     """
     if name in _UNIVERSAL:
         return UTC
@@ -44,13 +44,13 @@ def _readable(name: str) -> bool:
 
 
 def expected(nightly: Nightly, *, now: int) -> int | None:
-    """The last instant of the schedule whose grace is over; None where there is none."""
+    """Return the latest scheduled time of the nightly run whose grace period has ended, or None."""
     latest = datetime.fromtimestamp((now - nightly.grace.ns) // 10**9 + 1, tz=UTC).astimezone(zone(nightly.timezone))
     found = next(CronSim(nightly.cron, latest, reverse=True), None)
     return None if found is None else int(found.timestamp()) * 10**9
 
 
 def silent_clusters(nightly: Nightly, came: Sequence[PastInvocation]) -> tuple[str, ...]:
-    """The clusters that a nightly lacks, where it came from others."""
+    """Return the clusters that did not report a nightly run. Empty if no nightly run was reported at all."""
     heard = {one.subject.get("cluster") for one in came}
     return tuple(name for name in nightly.clusters if name not in heard) if came else ()

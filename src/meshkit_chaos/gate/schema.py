@@ -1,4 +1,4 @@
-"""JSON Schema of the gate's two documents, and their reference as Markdown: made from the grammar, so they cannot disagree."""
+"""The JSON Schemas and Markdown reference of the gate's two YAML files, both generated from the grammar."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ _HEADINGS: Final[dict[GateDocument, str]] = {
 
 
 def gate_schema(document: GateDocument) -> dict[str, Any]:
-    """The schema of one document, draft 7, as plain JSON values."""
+    """Return the JSON Schema (draft 7) of the policy file or the overrides file."""
     schema = model_schema(_MODELS[document], title=f"meshkit-chaos {document}")
     for name, keys in _ONE_KEY.items():
         if (found := schema["definitions"].get(name)) is not None:
@@ -35,7 +35,7 @@ def gate_schema(document: GateDocument) -> dict[str, Any]:
 
 
 def gate_reference() -> str:
-    """``docs/reference/gate.md``: every key of both documents with its type, default and meaning."""
+    """Render ``docs/reference/gate.md``: every key of both files, with its type, default and meaning."""
     parts, told = [_OPENING], set[str]()
     for document, heading in _HEADINGS.items():
         parts.append(heading + "\n")

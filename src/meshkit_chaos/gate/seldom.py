@@ -1,4 +1,4 @@
-"""A scenario that passed for this build, and fails in more nights than the policy lets through. Pure."""
+"""The check for a scenario that passed for this build, but failed in more recent nights than the policy allows."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ _NEXT_NIGHT = 86_400 * 10**9
 
 
 def too_often(about: RequiredScenario, policy: Policy) -> Item | None:
-    """This build passed, and the promise breaks in more nights than it may."""
+    """Return a failing item if a scenario that the build passed has failed in too many recent nights."""
     limit = limit_of(about)
     failed, tried = failed_nights(about, policy)
     if limit is None or len(failed) <= limit.at_most or about.seldom:
@@ -64,7 +64,10 @@ def too_often(about: RequiredScenario, policy: Policy) -> Item | None:
 
 
 def _by_failing_file(about: RequiredScenario, failed: Sequence[PastScenario]) -> list[RequiredScenario]:
-    """If several files have the scenario's id, only the runs of a file that failed show that its defect is gone."""
+    """Split a required scenario by the files in which it failed, if several files have its id.
+
+    Only the runs of a file that failed can show that its defect is fixed.
+    """
     variants = {one.file: one for one in about.variants}
     own, every = (by_file(results, about.variants) for results in (about.own, about.nights))
     failing = by_file(
@@ -74,7 +77,10 @@ def _by_failing_file(about: RequiredScenario, failed: Sequence[PastScenario]) ->
 
 
 def _least_mended(about: RequiredScenario, policy: Policy, limit: Failures) -> tuple[int, int, str]:
-    """The fewest strikes that passed since a failure, its window, and its cluster if that has to pass by itself."""
+    """Return the fewest passing injections since a failure, that failure's window, and its cluster.
+
+    The cluster is empty unless it must pass separately.
+    """
     counting, since = _counting(about, policy), first_of(limit, now=about.now)
     failing = {cluster_of(one) for one in counting if one.verdict == "fail" and one.at >= since}
     required = about.defined.scenario.spread.ns if about.defined is not None else 0  # `--spread` cannot widen it
@@ -88,7 +94,10 @@ def _least_mended(about: RequiredScenario, policy: Policy, limit: Failures) -> t
 
 
 def _leading_to(subject: Subject, results: Sequence[PastScenario]) -> Sequence[PastScenario]:
-    """All failures, and the passes of commits from the failure up to the build. Others may lack the defect, or have a fix."""
+    """Return all failures, and the passes of the commits between the failure and the build.
+
+    Other commits may lack the defect, or have a fix that the build lacks.
+    """
     if not subject.ancestors:
         return results
     distances = [subject.distance(one) for one in results]
@@ -102,22 +111,23 @@ def _leading_to(subject: Subject, results: Sequence[PastScenario]) -> Sequence[P
 
 
 def limit_of(about: RequiredScenario) -> Failures | None:
-    """The policy's; where it has none and strikes are spread, a failure counts until enough of them passed.
+    """Return the limit on failed nights that applies to a scenario, or None.
 
-    A build whose own failures people accepted is not suspected of having been lucky.
+    Without a limit in the policy, a failure at a random injection offset counts until enough injections have passed. A build
+    whose own failure was accepted is exempt, because it did not pass by luck.
     """
     accepted = any(one.verdict == "fail" for one in about.own)
     return about.requirement.failures or (LATELY if spread(about.nights) and not accepted else None)
 
 
 def failed_nights(about: RequiredScenario, policy: Policy) -> tuple[tuple[PastScenario, ...], int]:
-    """The nights of the subject's branch in which it failed, and in how many it was tried."""
+    """Return one failure per recent failed night on the build's branch, and the number of nights with results."""
     limit = limit_of(about)
     return nights(_counting(about, policy), limit, now=about.now) if limit is not None else ((), 0)
 
 
 def spent_on_nights(entry: Override, about: RequiredScenario, policy: Policy) -> RefusedOverride | None:
-    """An override that was written for failed nights has only the rest of its count for later failures of the build."""
+    """Reject an override for failed nights if the build's later failures exceed the rest of its accepted count."""
     own, earlier = (tuple(one for one in results if one.at < entry.created) for results in (about.own, about.nights))
     then = replace(about, own=own, nights=earlier)
     failed, _ = failed_nights(then, policy)
@@ -129,14 +139,16 @@ def spent_on_nights(entry: Override, about: RequiredScenario, policy: Policy) ->
 
 
 def _counting(about: RequiredScenario, policy: Policy) -> Sequence[PastScenario]:
-    """Of the subject's branch. One that is not protected is a new name for what stands on those that are.
+    """Return the recent results that count for the build's branch.
 
-    Where the policy says nothing, only those whose strikes were spread, judged by the limits of today.
+    An unprotected branch shares the results of the protected ones. If the policy sets no limit, only results with injection
+    offsets count, evaluated with the current limits.
     """
     own = about.subject.branch or (about.newest.subject.get("branch", "") if about.newest is not None else "")
     alone = bool(own) and policy.protects(own)
 
     def counts(one: PastScenario) -> bool:
+        """Return whether a result belongs to the history of the build's branch."""
         branch = one.subject.get("branch", "")
         if one.verdict == "fail" and about.subject.distance(one) is not None:
             return True
@@ -151,6 +163,7 @@ def _counting(about: RequiredScenario, policy: Policy) -> Sequence[PastScenario]
 
 
 def seldom_accepted(item: Item, about: RequiredScenario) -> Item:
+    """Mark a passing item as waived if overrides accept the scenario's failed nights."""
     if not about.seldom or item.code not in GOOD:
         return item
     entry, used = about.seldom[0], (one.id for one in about.seldom)

@@ -1,4 +1,4 @@
-"""Which scenarios a requirement is about: those that it names, and those of history that it selects. Pure."""
+"""Selection of the scenarios that a requirement covers, by id, glob, tag, module and severity."""
 
 from __future__ import annotations
 
@@ -13,19 +13,20 @@ from meshkit_chaos.scenario.names import any_same
 
 
 def named(requirement: Requirement) -> tuple[str, ...]:
-    """Scenarios that are needed whether history knows them or not."""
+    """Return the ids that a requirement names without a glob. They are required even if the history lacks them."""
     return tuple(name for name in requirement.scenarios if not is_glob(name))
 
 
 def selects(requirement: Requirement) -> bool:
-    """Whether it can cover scenarios that it does not name."""
+    """Return whether a requirement can cover scenarios that it does not name by id."""
     return not requirement.scenarios or any(map(is_glob, requirement.scenarios))
 
 
 def selected(requirement: Requirement, known: Iterable[PastScenario], *, unknown: Iterable[str] = ()) -> tuple[str, ...]:
-    """The scenarios of a requirement, those that it names first. ``known`` may hold several results of one scenario.
+    """Return the ids of the scenarios that a requirement covers, explicitly named ones first.
 
-    ``unknown``: scenarios that were announced and of which nothing else is known. Whatever could be about them, is.
+    ``known`` may hold several results of one scenario. ``unknown``: announced scenarios whose labels are not known. They are
+    selected whenever the requirement could cover them.
     """
     found = {one.scenario for one in known if _fits(requirement, one)}
     found |= {name for name in unknown if not requirement.scenarios or _named_like(requirement, name)}
@@ -37,6 +38,7 @@ def _named_like(requirement: Requirement, scenario: str) -> bool:
 
 
 def _fits(requirement: Requirement, one: PastScenario) -> bool:
+    """Return whether a result matches every filter that a requirement sets. False if it sets none."""
     conditions = (
         (requirement.scenarios, _named_like(requirement, one.scenario)),
         (requirement.tags, any_same(requirement.tags, one.tags)),
@@ -48,15 +50,15 @@ def _fits(requirement: Requirement, one: PastScenario) -> bool:
 
 
 def _weight(severity: str) -> int:
-    """An unknown severity counts as the highest, so that a slip does not take a scenario out."""
+    """Return a severity's rank. An unknown severity ranks highest, so that a typo excludes no scenario."""
     return SEVERITIES.index(severity) if severity in SEVERITIES else len(SEVERITIES)
 
 
 def in_class(requirement: Requirement, result: PastScenario) -> bool:
-    """Whether a result is of the environment class that is needed, and of a mesh that can tell something of a build.
+    """Return whether a result comes from the required environment class and, unless allowed, is not simulated.
 
-    A pass only if everything that tells its class is of it; anything else if it may be, so that a run without a class takes no
-    failure out of sight.
+    A pass matches only if all its recorded classes do. Any other result matches if it might, so that a run without a class
+    cannot hide a failure.
     """
     wanted = requirement.environment_class
     fitting = _fitting(wanted, result)
@@ -68,13 +70,16 @@ def in_class(requirement: Requirement, result: PastScenario) -> bool:
 
 
 def only_simulated(result: PastScenario) -> bool:
-    """Whether a result says nothing of a build: a pass if any run of it was simulated, anything else if all that tell were."""
+    """Return whether a result is no evidence about a real build, because it was simulated.
+
+    A pass is simulated if any run was. Any other result is simulated if all runs that recorded binaries were.
+    """
     told = [run.simulated for run in result.runs if run.binaries]
     return bool(told) and (any(told) if result.verdict == "pass" else all(told))
 
 
 def exercises(policy: Policy, result: PastScenario) -> bool:
-    """Whether a result shows that its modules were under a fault, in an environment that the policy takes for a proof."""
+    """Return whether a result tested its modules with a fault, in an environment that the policy accepts."""
     wanted = policy.environment_class
     fitting = _fitting(wanted, result)
     return (
@@ -83,13 +88,13 @@ def exercises(policy: Policy, result: PastScenario) -> bool:
 
 
 def _fitting(wanted: str, result: PastScenario) -> list[bool]:
-    """Of each class that a result or one of its runs names."""
+    """Return, for each environment class that a result or its runs name, whether it matches the glob."""
     told = {result.environment_class, *(run.environment_class for run in result.runs)} - {""}
     return [fnmatchcase(name, wanted) for name in told]
 
 
 def by_file(results: Sequence[PastScenario], variants: Sequence[Defined]) -> dict[str, tuple[PastScenario, ...]]:
-    """The results of each file that has some. Empty unless several files have the scenario's id."""
+    """Group results by scenario file. Empty unless several files have the scenario's id."""
     indexed = [one for one in results if one.runs and one.context.settings] if len(variants) > 1 else []
     groups = {definition.file: tuple(filter(definition.produced, indexed)) for definition in variants}
     return {file: group for file, group in groups.items() if group}

@@ -1,4 +1,4 @@
-"""Since when a scenario is bad, and when it was good last: looked for back from the build that was asked about. Pure."""
+"""The search for a scenario's first bad result and last good result, going back from the build under test."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ from meshkit_chaos.history.model import PastScenario
 
 
 def sightings(about: RequiredScenario, code: Code) -> tuple[Sighting | None, Sighting | None]:
-    """The first bad result of the present streak, and the good one before it; of the scenario in its class and cluster.
+    """Return the first bad result of the current streak and the good one before it, in the same class and cluster.
 
-    Looked for on the branch of the newest result, and if it never passed there, on any: what an old release does in between
-    neither ends a streak nor is what lies before it. Of a failure that a later success followed, the streak that it ended; of
-    a comparison neither, as every run passed. Commits that git shows not to be ancestors of the build are left out.
+    The branch of the newest result is searched first, and all branches only if the scenario never passed there, so that runs of
+    an old release neither end nor precede a streak. If a pass followed the failure, the streak that it ended is used. A
+    regression has neither bound, because every run passed. Commits that git shows not to be ancestors of the build are ignored.
     """
     if code == "regression":
         return None, None
@@ -28,6 +28,7 @@ def sightings(about: RequiredScenario, code: Code) -> tuple[Sighting | None, Sig
 
 
 def _turn(about: RequiredScenario, code: Code, trail: Iterable[PastScenario]) -> tuple[Sighting | None, Sighting | None]:
+    """Scan results from newest to oldest, and return the first bad result of the streak and the good one before it."""
     first_bad = None
     for result in trail:
         if not simply_good(about, result):
@@ -39,4 +40,5 @@ def _turn(about: RequiredScenario, code: Code, trail: Iterable[PastScenario]) ->
 
 
 def _sighting(result: PastScenario) -> Sighting:
+    """Return a short reference to a result: its invocation, time, verdict and subject."""
     return Sighting(invocation=result.invocation, at=result.at, verdict=result.verdict, subject=result.subject)

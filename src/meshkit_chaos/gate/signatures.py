@@ -1,4 +1,4 @@
-"""Whether an approver signed an override: OpenSSH checks the signature against a file of allowed signers."""
+"""Verification of approvers' SSH signatures on overrides, with OpenSSH and a file of allowed signers."""
 
 from __future__ import annotations
 
@@ -16,11 +16,12 @@ _PRINCIPAL: Final = re.compile(r"[A-Za-z0-9][\w.@+-]*")
 
 
 def check_signatures(entries: Iterable[Override], allowed: Path) -> tuple[CheckedOverride, ...]:
-    """Check every override that bears a signature. What cannot be checked is a problem, never a proof."""
+    """Verify every override that has a signature. A signature that cannot be verified is reported as a problem."""
     return tuple(_checked(entry, allowed) for entry in entries if entry.proof.kind == "signature")
 
 
 def _checked(entry: Override, allowed: Path) -> CheckedOverride:
+    """Verify one override's signature with ``ssh-keygen``."""
     if not _PRINCIPAL.fullmatch(entry.approver):
         return CheckedOverride(override=entry.id, problem=f"{entry.approver!r} is not a valid signer name")
     with tempfile.TemporaryDirectory(prefix="meshkit-chaos-") as folder:

@@ -1,4 +1,4 @@
-"""The gate reads the index. Where that is behind the evidence, it may lack the very result that blocks."""
+"""The check for a history index that is behind the stored evidence, and so may lack a blocking result."""
 
 from __future__ import annotations
 
@@ -16,12 +16,15 @@ from meshkit_chaos.history.reading import IndexReader
 from meshkit_chaos.history.unindexed import unindexed_bundles, unindexed_marks
 
 MOST_JUDGED: Final = 500
-"""More bundles than writers have under way at one moment."""
+"""The most unindexed bundles that are evaluated. This is more than concurrent writers can have in progress."""
 _REBUILD: Final = "run `meshkit-chaos history rebuild` to update it"
 
 
 class Unindexed(Struct, frozen=True, kw_only=True):
-    """Names of files. ``unlisted``: why nobody knows; ``away``: for want of an answer."""
+    """The names of the stored bundles and marks that the index lacks.
+
+    ``unlisted``: the error message if the store could not be listed. ``away``: the store was unreachable.
+    """
 
     bundles: list[str] = []
     marks: list[str] = []
@@ -30,7 +33,10 @@ class Unindexed(Struct, frozen=True, kw_only=True):
 
 
 def unindexed(index: IndexReader, store: Store) -> Unindexed:
-    """Ask before deciding: what enters the index in between is then in the decision, or here."""
+    """List the stored files that the index lacks.
+
+    Call this before deciding, so that anything that is indexed in between is either in the decision or in this list.
+    """
     try:
         return Unindexed(bundles=unindexed_bundles(index, store), marks=unindexed_marks(index, store))
     except ChaosError as error:
@@ -38,7 +44,10 @@ def unindexed(index: IndexReader, store: Store) -> Unindexed:
 
 
 def with_unindexed(missing: Unindexed, decision: Decision, policy: Policy, subject: Subject, store: Store) -> Decision:
-    """Closed where what is missing may speak against the subject. The rest is a note: others write all the time."""
+    """Close the gate if unindexed files may count against the build, and otherwise add a note.
+
+    Other unindexed files are normal, because imports run all the time.
+    """
     if missing.away and decision.open:
         return _closed(decision, f"the evidence store is unreachable, so try again later: {missing.unlisted}")
     if missing.unlisted:
@@ -56,6 +65,7 @@ def with_unindexed(missing: Unindexed, decision: Decision, policy: Policy, subje
 
 
 def _closed(decision: Decision, sentence: str) -> Decision:
+    """Return the decision closed for lack of evidence, with ``sentence`` as its summary."""
     return structs.replace(decision, open=False, exit_code=UNPROVEN, sentence=sentence)
 
 
@@ -64,6 +74,7 @@ def _noted(decision: Decision, note: str) -> Decision:
 
 
 def _against(missing: Unindexed, policy: Policy, subject: Subject, store: Store) -> str:
+    """Describe the first unindexed file that may count against the build, or return an empty string."""
     if missing.marks:
         return f"the invalidation record of a run ({missing.marks[0]})"
     if len(missing.bundles) > MOST_JUDGED:
@@ -72,7 +83,8 @@ def _against(missing: Unindexed, policy: Policy, subject: Subject, store: Store)
 
 
 def _no_pass_in(name: str, policy: Policy, subject: Subject, store: Store) -> str:
-    from meshkit_chaos.history.index import read_bundle  # noqa: PLC0415  # the judge, which is seldom needed
+    """Describe a result in an unindexed bundle that may count against the build, or return an empty string."""
+    from meshkit_chaos.history.index import read_bundle  # noqa: PLC0415  # rarely needed, slow to import
 
     try:
         results = read_bundle(name, store.read(name)).scenarios

@@ -1,7 +1,7 @@
-"""Whether a build asks less of itself than is asked on the protected branch: found before deciding, told in the decision.
+"""Detection of builds that ran a less strict scenario than the protected branch defines.
 
-What decides is the scenario as it stands there: in git, where a ref was given; else as the newest run of that branch had it.
-Where neither tells, it is compared with what earlier builds were asked, and the decision says so.
+The reference is the scenario in git if a ref was given, and otherwise the version in that branch's newest run. If neither is
+available, the build is compared with earlier builds, and the decision notes that.
 """
 
 from __future__ import annotations
@@ -31,7 +31,10 @@ from meshkit_chaos.scenario.model import Scenario
 
 
 class Committed(Struct, frozen=True, kw_only=True):
-    """A scenario as it stands in git, and the environment that it ran in; None: that is not there. ``where``: in words."""
+    """A scenario and its environment as committed to git.
+
+    ``where`` describes the commit. ``environment`` is None if git does not have the file.
+    """
 
     where: str
     scenario: Scenario
@@ -39,31 +42,32 @@ class Committed(Struct, frozen=True, kw_only=True):
 
 
 def not_committed(ran: Recorded, scenario: str, branch: str) -> Committed | None:
-    """Nothing is known of git."""
+    """Return None. This is the default lookup of a committed scenario when git is not used."""
     del ran, scenario, branch
     return None
 
 
 def not_looked_up(file: str, scenario: str, branch: str) -> bool | None:
-    """Nothing is known of git."""
+    """Return None (unknown). This is the default check of whether a branch has a scenario when git is not used."""
     del file, scenario, branch
     return None
 
 
 def no_files(branch: str) -> ScenarioFiles | None:
-    """Nothing is known of git."""
+    """Return None. This is the default lookup of a branch's scenario files when git is not used."""
     del branch
     return None
 
 
 @dataclass(frozen=True, slots=True)
 class Forms:
-    """Where forms of scenarios are read. ``recorded``: as an invocation ran them. ``committed``: one of them as it stands on a
-    protected branch (empty: the one that the policy is read from); None: not known. ``holds``: whether a scenario that was run
-    from a document is on such a branch at all; None: not known. ``files``: the scenario files of such a branch.
-    ``in_build``: whether the build has a file; None: git does not know the file. ``changed_files``: the files that
-    differ between two commits; None: git does not know both. ``own_environment``, ``versions`` and ``with_env_option``: see
-    ``ScenariosAt``."""
+    """The lookups for scenario definitions, from run records and from git. Each returns None for "unknown".
+
+    ``recorded``: the scenarios as an invocation ran them. ``committed``: one of them as a protected branch defines it; an empty
+    branch name means the policy's own branch. ``holds``: whether such a branch has a scenario that was run from a file.
+    ``files``: the scenario files of such a branch. ``in_build``: whether the build has a file. ``changed_files``: the files
+    that differ between two commits. For ``own_environment``, ``versions`` and ``with_env_option``, see ``GitScenarios``.
+    """
 
     recorded: Callable[[str], Recorded | None]
     committed: Callable[[Recorded, str, str], Committed | None] = not_committed
@@ -78,7 +82,10 @@ class Forms:
 
 
 def with_easings(evidence: Evidence, reader: HistoryReader, policy: Policy, subject: Subject, forms: Forms) -> Evidence:
-    """The same evidence, with what each required scenario demanded less when it last ran, and of which that cannot be told."""
+    """Return the evidence with the ways in which each required scenario was less strict when it last ran.
+
+    The evidence also lists the scenarios for which this is unknown, because their record cannot be read.
+    """
     comparing = _Comparing(reader, policy, subject, forms, evidence.stands_for)
     decided = {
         name: newest
@@ -107,6 +114,7 @@ def with_easings(evidence: Evidence, reader: HistoryReader, policy: Policy, subj
 
 
 def _with_env_options(evidence: Evidence, forms: Forms) -> dict[tuple[str, str], dict[str, Defined]]:
+    """Return the restore plan of each defined scenario for each ``--env`` value that its results used."""
     results = chain.from_iterable((*evidence.tested.values(), *evidence.trail.values()))
     paths = dict.fromkeys(filter(None, (one.context.environment for one in results)))
     defined = evidence.files.defined if evidence.files and paths else ()
@@ -114,7 +122,10 @@ def _with_env_options(evidence: Evidence, forms: Forms) -> dict[tuple[str, str],
 
 
 def _foreign_environments(evidence: Evidence, policy: Policy, subject: Subject, forms: Forms) -> Iterator[str]:
-    """A file that git does not know may be generated. If only pull requests used it, its branch may have been deleted."""
+    """Yield the ``--env`` paths of earlier runs that a checkout of the build cannot use.
+
+    A file that git does not know may be generated. But if only pull requests used it, its branch may have been deleted.
+    """
     branches: dict[str, set[str]] = {}
     for one in chain.from_iterable(evidence.trail.values()):
         if one.context.environment:
@@ -126,16 +137,23 @@ def _foreign_environments(evidence: Evidence, policy: Policy, subject: Subject, 
 
 
 def _may_count(result: PastScenario) -> bool:
-    """An inconclusive result counts if an override accepts it, or if the requirement names other objectives."""
+    """Return whether a result's verdict can count for a requirement: pass, fail or inconclusive.
+
+    An inconclusive result counts if an override accepts it, or if the requirement names other objectives.
+    """
     return result.verdict in ("pass", "fail", "inconclusive")
 
 
 def _passed_in_part(result: PastScenario) -> bool:
+    """Return whether a result passed, or is inconclusive with at least one passing objective."""
     return result.verdict == "pass" or (result.verdict == "inconclusive" and "pass" in result.objectives.values())
 
 
 def _weaker_results(evidence: Evidence, newest: Mapping[str, PastScenario], comparing: _Comparing) -> Iterator[tuple[str, str]]:
-    """Only where runs are counted, because each one costs a record to read."""
+    """Yield the invocation and scenario of each result whose runs were less strict than required.
+
+    Only scenarios whose runs are counted are checked, because each check reads a record.
+    """
     counted = {
         name for one in evidence.asked if one.requirement.runs > 1 or one.requirement.regression for name in one.scenarios
     }
@@ -148,6 +166,7 @@ def _weaker_results(evidence: Evidence, newest: Mapping[str, PastScenario], comp
 
 
 def _of_other_results(evidence: Evidence, comparing: _Comparing) -> Iterator[tuple[str, Eased | None]]:
+    """Yield the relaxations that the newest result may hide: in other clusters, classes, files or late passes."""
     for results in _by_required_cluster(evidence):
         yield results[0].scenario, comparing.eased_in_cluster(results)
     for asked in evidence.asked:
@@ -164,24 +183,31 @@ def _of_other_results(evidence: Evidence, comparing: _Comparing) -> Iterator[tup
 
 
 def _joined(first: Eased, more: Eased) -> Eased:
-    """One example for each objective: an override that accepts one must not hide the others."""
+    """Merge two sets of relaxations, adding only those for objectives that the first set lacks.
+
+    Each objective keeps an example, so that an override for one objective does not hide the others.
+    """
     told = {one.objective for one in first.easings}
     return structs.replace(first, easings=(*first.easings, *(one for one in more.easings if one.objective not in told)))
 
 
 def _late_passes(results: list[PastScenario]) -> Iterator[PastScenario]:
-    """Passes that took longer than another run of the build was allowed to. Only their records are worth opening."""
+    """Return the passes that took longer than the limit of another run of the build. Only their records need reading."""
     limits = {(one.name, one.limit) for result in results for run in result.runs for one in run.objectives}
     return (one for one in results if any(_passed_late(one, name, limit) for name, limit in limits))
 
 
 def _passed_late(result: PastScenario, objective: str, limit: int | None) -> bool:
+    """Return whether an objective passed in some run with a time that certainly exceeds ``limit`` (ns)."""
     times = (one.lo for run in result.runs if (one := objective_of(run, objective)) and one.verdict == "pass")
     return limit is not None and any(time is not None and time > limit for time in times)
 
 
 def _by_required_cluster(evidence: Evidence) -> Iterator[tuple[PastScenario, ...]]:
-    """The results of each scenario in each cluster that must pass by itself. A failure may be accepted, so it is among them."""
+    """Yield the build's results for each scenario in each cluster that must pass separately.
+
+    Failures are included, because an override may accept them.
+    """
     for asked in evidence.asked:
         for name in asked.scenarios:
             groups: dict[str, list[PastScenario]] = {cluster: [] for cluster in asked.requirement.clusters}
@@ -198,7 +224,7 @@ def _marked_if_missed(easing: Easing, results: Iterable[PastScenario]) -> Easing
 
 
 def _kept(easing: Easing, runs: list[PastRun]) -> bool:
-    """Whether every run of the build was in time."""
+    """Return whether every run met the stricter time limit that a relaxation raised."""
     limit = easing.limit
     if limit is None or not easing.objective:
         return False
@@ -208,6 +234,8 @@ def _kept(easing: Easing, runs: list[PastRun]) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class _Comparing:
+    """A comparer of the scenarios that a build ran with the versions that the protected branch requires."""
+
     reader: HistoryReader
     policy: Policy
     subject: Subject
@@ -215,6 +243,10 @@ class _Comparing:
     stands_for: Mapping[str, str]
 
     def eased(self, scenario: str, newest: PastScenario, *, by_git_alone: bool = False) -> Eased | None:
+        """Return how the scenario of a result is less strict than required, or None if it is not or that is unknown.
+
+        Earlier results serve as the reference if git has none, unless ``git_only`` is set.
+        """
         ran = self.forms.recorded(newest.invocation)
         form = ran.scenarios.get(scenario) if ran is not None else None
         if ran is None or form is None:
@@ -235,7 +267,10 @@ class _Comparing:
         return next((one for one in than if one is not None), None)
 
     def is_weaker(self, result: PastScenario, newest: PastScenario) -> bool:
-        """Whether the runs of a result tested less than is required. Without git, the build's newest result is the standard."""
+        """Return whether a result's runs were less strict than required.
+
+        Without git, the build's newest result is the reference.
+        """
         if result.invocation == newest.invocation or _same_settings(result, newest):
             return False
         ran, model = (self.forms.recorded(one.invocation) for one in (result, newest))
@@ -263,7 +298,10 @@ class _Comparing:
         return any(not (one.objective and own) and not _kept(one, list(result.runs)) for one in found)
 
     def eased_in_cluster(self, results: tuple[PastScenario, ...]) -> Eased | None:
-        """A cluster may have documents of its own, so what others were asked says nothing about it."""
+        """Return how one cluster's newest result is less strict than the version in git, or None.
+
+        A cluster may have its own scenario files, so the results of other clusters are no reference for it.
+        """
         newest = results[0]
         eased = self.eased(newest.scenario, newest, by_git_alone=True)
         if eased is None or (left := self.left(eased, results)) is None:
@@ -273,7 +311,7 @@ class _Comparing:
         )
 
     def missed(self, result: PastScenario) -> Eased | None:
-        """A time beyond the protected branch's limit stays, as a failure does."""
+        """Return the protected branch's time limits that a passing result exceeded. Like failures, these keep counting."""
         eased = self.eased(result.scenario, result, by_git_alone=True)
         if eased is None:
             return None
@@ -283,14 +321,17 @@ class _Comparing:
         )
 
     def left(self, eased: Eased, results: tuple[PastScenario, ...]) -> Eased | None:
-        """Without limits that became stricter since, and that the build kept all the same: its times are judged by those."""
+        """Drop the relaxations for limits that were tightened after the build, and that its measured times meet anyway."""
         runs = [run for result in results for run in result.runs]
         eased = structs.replace(eased, easings=tuple(_marked_if_missed(easing, results) for easing in eased.easings))
         late = tuple(one for one in eased.easings if not _kept(one, runs))
         return eased if (late and len(late) == len(eased.easings)) or not self._stood(results) else _told(eased.than, late)
 
     def _stood(self, results: tuple[PastScenario, ...]) -> bool:
-        """Whether the build's limits were reviewed: it is merged, or its protected branch held another build to the same."""
+        """Return whether the build's limits were reviewed.
+
+        They were if the build is merged, or if its protected branch ran another build with limits that were no stricter.
+        """
         if self.subject.merged_into:
             return True
         newest = next(one for one in results if one.runs)
@@ -310,12 +351,18 @@ class _Comparing:
         return False
 
     def _own(self, newest: PastScenario) -> str:
-        """The branch of the build, if that is protected itself: an old release is not asked what came later."""
+        """Return the build's branch if it is protected, or else an empty string.
+
+        An old release is compared with its own branch, so that later requirements do not apply to it.
+        """
         branch = self.subject.branch or newest.subject.get("branch", "")
         return branch if branch and self.policy.protects(branch) else ""
 
     def _compared(self, earlier: PastScenario, where: str, newest: PastScenario, ran: Recorded) -> Eased | None:
-        """Equal plans demand the same: only others are read."""
+        """Return how the newest result's scenario is less strict than that of an earlier result, or None.
+
+        Equal plans are equally strict, so the earlier record is only read if the plans differ.
+        """
         before, now = ({(run.plan_digest, window_of(run)) for run in one.runs} for one in (earlier, newest))
         other = self.forms.recorded(earlier.invocation) if before != now else None
         stands = other.scenarios.get(earlier.scenario) if other is not None else None
@@ -326,7 +373,10 @@ class _Comparing:
         return _told(where, (*easings(stands, ran.scenarios[name]), *place))
 
     def _elsewhere(self, scenario: str, newest: PastScenario) -> Iterator[tuple[PastScenario, str]]:
-        """Results that tell how a scenario stands: of the protected branch; where there are none, of earlier builds."""
+        """Yield the results that show how a scenario is defined, each with a description of its origin.
+
+        They come from the protected branch, or from earlier builds if that branch has none.
+        """
         own = self._own(newest)
         for branch in (own,) if own else self.policy.trunks:
             ask = Ask(scenarios=(scenario,), subject={"branch": branch}, newest=EARLIER, invalidated=True)
@@ -343,6 +393,7 @@ class _Comparing:
 
 
 def _same_settings(one: PastScenario, other: PastScenario) -> bool:
+    """Return whether two results have the same known settings digest and the same injection windows."""
     return bool(one.context.settings) and (one.context.settings, windows_of([one])) == (
         other.context.settings,
         windows_of([other]),
@@ -350,17 +401,22 @@ def _same_settings(one: PastScenario, other: PastScenario) -> bool:
 
 
 def _chosen_moment(stands: Scenario, result: PastScenario) -> tuple[Easing, ...]:
+    """Return a relaxation if a result used a fixed injection offset although the scenario requires random ones."""
     if not stands.spread.ns or CHOSEN not in windows_of([result]):
         return ()
     return (Easing(sentence=f"spread: {say(stands.spread.ns)} → a fixed injection offset"),)
 
 
 def _of_place(stands: EnvironmentDescription | None, ran: EnvironmentDescription | None) -> tuple[Easing, ...]:
-    """Only one document can be eased: to run in another environment is what the policy's classes are about."""
+    """Return the relaxations between two versions of one environment file. Empty if the paths differ.
+
+    Running in a different environment is governed by the policy's environment classes instead.
+    """
     if stands is None or ran is None or stands.path != ran.path:
         return ()
     return environment_easings(stands, ran)
 
 
 def _told(than: str, found: tuple[Easing, ...]) -> Eased | None:
+    """Bundle relaxations with a description of the stricter ``reference``, or return None if there are none."""
     return Eased(than=than, easings=found) if found else None

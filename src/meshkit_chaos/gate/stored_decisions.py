@@ -1,7 +1,7 @@
-"""Decisions in the history. They count renewals and fill the dashboard.
+"""Gate decisions that are stored in the history, for counting renewals and for the dashboard.
 
 They never open a gate, because every runner can write to the history. An override that is read from here can only make a later
-one need a second approver.
+override need a second approver.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ _NEWEST: Final = 300
 
 
 def store_decision(store: Store, decision: Decision) -> str:
-    """Returns the name of its file. Storing a decision twice keeps one copy. Raises ChaosError."""
+    """Store a decision and return its file name. Storing it twice keeps one copy. Raises ChaosError."""
     data = encode(structs.replace(decision, log_head=""))
     name = decision_name(data, at=decision.at, override=bool(decision.accepted or revoked_in([decision])))
     store.add({name: data})
@@ -35,7 +35,7 @@ def store_decision(store: Store, decision: Decision) -> str:
 
 
 def read_decision(store: Store, name: str) -> Decision | None:
-    """None for a file that is not a decision. Raises HistoryProblem if the store cannot be read."""
+    """Read a stored decision, or return None for an invalid file. Raises HistoryProblem if the store cannot be read."""
     data = store.read(name)
     try:
         decision = decode(checked_decision(name, data), Decision)
@@ -46,14 +46,17 @@ def read_decision(store: Store, name: str) -> Decision | None:
 
 
 class StoredDecisions:
-    """Reads each file once, for a dashboard that asks again and again."""
+    """A reader of stored decisions that caches each file, for the dashboard's repeated requests."""
 
     def __init__(self, store: Store) -> None:
         self._store = store
         self._read = lru_cache(maxsize=4 * _NEWEST)(partial(read_decision, store))
 
     def newest(self) -> tuple[Decision, ...]:
-        """The newest decisions and the newest that used an override, oldest first. None if the artifacts are out of reach."""
+        """Return the newest decisions and the newest that used an override, oldest first.
+
+        Empty if the artifact store cannot be read.
+        """
         try:
             names = decision_names(self._store)
             return tuple(
@@ -64,13 +67,16 @@ class StoredDecisions:
 
 
 def used_overrides(decisions: Iterable[Decision]) -> tuple[Override, ...]:
-    """Each override that a decision used, once, in the order in which they were written."""
+    """Return each override that the decisions used, once, in order of creation."""
     found = {entry.digest: entry for decision in decisions for entry in decision.accepted}
     return tuple(sorted(found.values(), key=lambda entry: entry.created))
 
 
 def with_stored(entries: Sequence[LogEntry], decisions: Iterable[Decision]) -> tuple[LogEntry, ...]:
-    """The entries of a log together with the stored decisions that it lacks, oldest first. Those have no hash."""
+    """Return a log's entries together with the stored decisions that it lacks, oldest first.
+
+    The added entries have no hash.
+    """
     logged = {entry.at for entry in entries if entry.kind == "decision"}
     lacking = (one for one in decisions if one.at not in logged)
     more = [
@@ -81,16 +87,23 @@ def with_stored(entries: Sequence[LogEntry], decisions: Iterable[Decision]) -> t
 
 
 def stored_overrides(store: Store) -> tuple[tuple[State, ...], dict[str, str]]:
-    """What stored decisions show: the used overrides, in the form that counts renewals, and revoked ones. Raises ChaosError."""
+    """Return the overrides that stored decisions used, as snapshots for counting renewals, and the revoked ones.
+
+    Raises ChaosError.
+    """
     decisions = list(_with_override(store))
     return tuple(state_of(Overrides(entries=(entry,))) for entry in used_overrides(decisions)), revoked_in(decisions)
 
 
 def revoked_in(decisions: Iterable[Decision]) -> dict[str, str]:
-    """By an override's digest, who revoked it and why. The branch that held the revocation may be deleted later."""
+    """Return who revoked an override and why, by its digest, as recorded in decisions.
+
+    The branch that held the revocation may be deleted later.
+    """
     uses = (use for decision in decisions for use in decision.overrides)
     return {use.digest: use.sentence.removeprefix(REVOKED_BY) for use in uses if use.refusal == "revoked" and use.digest}
 
 
 def _with_override(store: Store) -> Iterator[Decision]:
+    """Read the stored decisions that used an override or saw a revocation."""
     return filter(None, (read_decision(store, name) for name in filter(used_override, decision_names(store))))

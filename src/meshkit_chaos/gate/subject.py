@@ -1,4 +1,4 @@
-"""What is to be released, and whether a result is of it. Pure."""
+"""The build that is to be released, and the rules that match results and overrides to it."""
 
 from __future__ import annotations
 
@@ -12,27 +12,30 @@ from meshkit_chaos.gate.policy import Match
 from meshkit_chaos.history.model import PastInvocation, PastScenario
 
 LEAST: Final = 7
-"""So many characters of a hash name a commit, as git writes it in short."""
+"""The shortest abbreviated hash that identifies a commit, which is git's default length."""
 _CLOCKS_DIFFER: Final = 300 * 10**9
 _HASH: Final = re.compile(r"[0-9a-f]+")
 
 
 def same_commit(one: str, other: str) -> bool:
-    """Whether two spellings are of one commit: capitals make no difference, and a hash may be given in short."""
+    """Return whether two strings name the same commit, ignoring case and allowing an abbreviated hash."""
     first, second = one.strip().lower(), other.strip().lower()
     short, long = sorted((first, second), key=len)
     return bool(short) and (short == long or (len(short) >= LEAST and bool(_HASH.fullmatch(long)) and long.startswith(short)))
 
 
 class Subject(Struct, frozen=True, kw_only=True):
-    """``pairs``: as stated. ``members``: SHA-256 by member. ``digests``: of files, any member may have been one of them.
+    """The build that a gate decision is about, identified by its labels and binary digests.
 
-    ``aliases``: the full hash of its commit, if git knows it. ``movable``: names that point to that commit now, such as tags.
-    ``committed``: the commit's date in ns, or 0. ``branches``: where it was tested. ``lines``: the release branches on
-    which the commit was made. ``forked``: the date of its newest ancestor on the default branch, or 0.
-    ``branch``: the branch that the build belongs to, once that is decided. ``merged_into``: the default branch, if it has the
-    commit. ``ancestors``: the commit and its recent first parents, newest first. ``shallow``: the clone may lack some of them.
-    ``unmerged``: git shows that the policy's branch does not have the commit.
+    ``pairs``: the subject labels as given. ``members``: the binary's SHA-256 by member. ``digests``: the digests of files that
+    any member may have run. ``aliases``: the commit's full hash, if git knows it. ``movable``: names that point to the commit
+    now, such as tags. ``committed``: the commit's date in ns, or 0. ``ancestors``: the commit and its recent first parents,
+    newest first. ``shallow``: the clone may lack some of them.
+
+    ``branches``: the branches on which the build was tested. ``lines``: the release branches on which the commit was made.
+    ``forked``: the date of its newest ancestor on the default branch, or 0. ``branch``: the branch that the build belongs to,
+    once that is resolved. ``merged_into``: the default branch, if it has the commit. ``unmerged``: git shows that the policy's
+    branch lacks the commit.
     """
 
     pairs: dict[str, str] = {}
@@ -55,24 +58,27 @@ class Subject(Struct, frozen=True, kw_only=True):
         return self.pairs.get("commit", "")
 
     def distance(self, result: PastScenario) -> int | None:
-        """How many commits before this one a result's commit is. None if it is no first-parent ancestor."""
+        """Return how many commits a result's commit precedes this one, or None if it is not a first-parent ancestor."""
         stated = result.subject.get("commit", "").strip().lower()
         found = (number for number, commit in enumerate(self.ancestors) if commit.startswith(stated))
         return next(found, None) if len(stated) >= LEAST else None
 
     def may_descend_from(self, result: PastScenario) -> bool:
-        """Whether a result's commit is a first-parent ancestor, or git cannot rule that out."""
+        """Return whether a result's commit is a first-parent ancestor of the build, or git cannot rule that out."""
         is_hash = _HASH.fullmatch(stated := result.subject.get("commit", "").strip().lower()) and len(stated) >= LEAST
         return not is_hash or not self.ancestors or self.shallow or self.distance(result) is not None
 
     def on_its_branch(self, labels: Iterable[str]) -> Subject:
-        """``labels``: the branches that its results name, newest first. Where git knows better, the labels do not decide."""
+        """Return the subject with the branch that it belongs to filled in.
+
+        ``labels``: the branches that its results name, newest first. Release branches that git found take precedence.
+        """
         named = [name for name in (self.pairs.get("branch", ""), *labels) if name]
         candidates = [*(name for name in named if name in self.lines), *self.lines] if self.lines else named
         return structs.replace(self, branch=next(iter(candidates), self.merged_into))
 
     def spellings(self, stated: Iterable[str]) -> tuple[str, ...]:
-        """How history may have this commit: as it is given, in short, and as some of ``stated`` have it."""
+        """Return the strings under which the history may store this commit, including matching ones from ``stored``."""
         names = dict.fromkeys((self.commit, *self.aliases) if self.commit else ())
         short = (name[:length] for name in names if _HASH.fullmatch(name) for length in range(LEAST, len(name)))
         capitals = (name.upper() for name in names if _HASH.fullmatch(name))
@@ -81,18 +87,19 @@ class Subject(Struct, frozen=True, kw_only=True):
         )
 
     def _is_commit(self, stated: str) -> bool:
+        """Return whether a name or abbreviated hash identifies this build's commit."""
         return bool(self.commit) and any(same_commit(name, stated) for name in (self.commit, *self.aliases))
 
     def known(self, match: Match) -> bool:
-        """Whether enough is stated to tell its results from others."""
+        """Return whether the subject has the commit or the digests that ``match`` needs to find its results."""
         stated = (self.commit,) if match == "commit" else (*self.members.values(), *self.digests)
         return bool(stated) and all(one.strip() for one in stated)
 
     def tested_by(self, result: PastScenario, match: Match) -> bool:
-        """Whether a result is of this subject.
+        """Return whether a result tested this build.
 
-        By digest: a pass only if every binary of every run that tells them is accounted for; anything else if a single run's
-        are, so that a run which died before it deployed takes no failure out of sight.
+        By digest, a pass matches only if all binaries of all runs that recorded any belong to the build. Any other result
+        matches if a single run's binaries do, so that a run that died before deployment cannot hide a failure.
         """
         if match == "commit":
             stated = result.subject.get("commit", "")
@@ -101,21 +108,22 @@ class Subject(Struct, frozen=True, kw_only=True):
         return bool(own) and all(own) if result.verdict == "pass" else any(own)
 
     def may_be(self, result: PastScenario) -> bool:
-        """Whether a result is stored under a name that points to this commit now. It may have pointed elsewhere then."""
+        """Return whether a result is stored under a name that now points to this commit, but may not have done so then."""
         return result.subject.get("commit") in self.movable and result.at >= self.committed - _CLOCKS_DIFFER
 
     def _deployed(self, binaries: Mapping[str, str]) -> bool:
+        """Return whether every deployed binary digest, by member, belongs to this build."""
         return all(
             bool(digest.strip()) and (digest == self.members[member] if member in self.members else digest in self.digests)
             for member, digest in binaries.items()
         )
 
     def announced_by(self, invocation: PastInvocation) -> bool:
-        """Whether an invocation says that it is of this subject: by the commit, as only results have digests."""
+        """Return whether an invocation's subject names this build's commit. Only results have digests to match."""
         return self._is_commit(invocation.subject.get("commit", ""))
 
     def fits(self, wanted: Mapping[str, str]) -> bool:
-        """Whether an override's subject is this one: every pair of it, the digest among those that are to be released."""
+        """Return whether every label of an override's subject matches this build. A digest may be any of its binaries."""
         return all(self._has(key, value) for key, value in wanted.items())
 
     def _has(self, key: str, value: str) -> bool:

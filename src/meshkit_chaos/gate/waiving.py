@@ -1,7 +1,8 @@
-"""Overrides against the evidence: which may be used at all, and which accept what was seen. Pure.
+"""Validation of overrides: whether each one may be used at all, and whether it accepts the measured results.
 
-An override is refused for what it is (expired, of another commit, too broad, approved by its author, a second renewal without
-a second approver, read from the commit under test), or for what it is about (not run, beyond the number, passing anyway).
+An override can be rejected on its own terms: it is expired, for another commit, too broad, approved by its author, a second
+renewal without a second approver, or read from the commit under test. It can also be rejected because of the results: the
+scenario did not run, exceeded the accepted value, or passed anyway.
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ _MEASURED_LATE = ("fail", "inconclusive")
 
 
 class RefusedOverride(Struct, frozen=True):
-    """Why an override is not used, by code and in words."""
+    """The reason why an override is not used, as a code and a sentence."""
 
     code: Refusal
     sentence: str
@@ -35,13 +36,14 @@ class RefusedOverride(Struct, frozen=True):
 def refusal(
     entry: Override, file: Overrides, subject: Subject, *, now: int, checked: Mapping[str, CheckedOverride]
 ) -> RefusedOverride | None:
-    """Why an override may not be used whatever the evidence is; None where it may."""
+    """Return why an override may not be used, whatever the results are, or None if it may."""
     if entry.id in file.revoked:
         return RefusedOverride("revoked", f"{REVOKED_BY}{file.revoked[entry.id]}")
     return _misread(entry, file, subject) or _malformed(entry) or _elsewhere(entry, subject, now=now, checked=checked)
 
 
 def _misread(entry: Override, file: Overrides, subject: Subject) -> RefusedOverride | None:
+    """Reject an override that was read from the commit under test, or from an unprotected or incomplete source."""
     if _one_commit(file.commit.strip().lower(), subject):
         other = "" if subject.fits(entry.subject) else f"it is for {_words(entry.subject)}, and "
         return RefusedOverride("tested-commit", f"{other}it was read from the commit under test, {file.commit}")
@@ -60,12 +62,13 @@ def _misread(entry: Override, file: Overrides, subject: Subject) -> RefusedOverr
 
 
 def _one_commit(read: str, subject: Subject) -> bool:
-    """Whether it was read from the commit under test: a release may name that in short, however short, or by a tag."""
+    """Return whether a commit is the one under test, which a release may name by a tag or a hash of any length."""
     names = (name.strip().lower() for name in (subject.commit, *subject.aliases))
     return any(name and read and (read.startswith(name) or name.startswith(read)) for name in names)
 
 
 def _malformed(entry: Override) -> RefusedOverride | None:
+    """Reject an override that is too broad, is approved by its author, or lacks a required second approver."""
     if too_broad(entry):
         return RefusedOverride(
             "too-broad", "it is not limited to one objective of one scenario of one build, or it lasts too long"
@@ -80,6 +83,7 @@ def _malformed(entry: Override) -> RefusedOverride | None:
 def _elsewhere(
     entry: Override, subject: Subject, *, now: int, checked: Mapping[str, CheckedOverride]
 ) -> RefusedOverride | None:
+    """Reject an override that is not valid at this time, is for another build, or has a bad signature."""
     if entry.created > now:
         return RefusedOverride("not-yet", f"it was created at {iso(entry.created)}, which is in the future")
     if entry.expires <= now:
@@ -95,7 +99,7 @@ def _elsewhere(
 
 
 def identity(entry: Override, checked: Mapping[str, CheckedOverride]) -> str:
-    """How sure it is who approved an override, in words."""
+    """Describe how the identity of an override's approver was verified."""
     found = checked.get(entry.id)
     if found is not None and found.signer:
         return f"signed by {found.signer}, and the signature was verified"
@@ -110,10 +114,10 @@ def identity(entry: Override, checked: Mapping[str, CheckedOverride]) -> str:
 
 
 def accepts(entry: Override, results: Sequence[PastScenario], *, repeated: Collection[str] = ()) -> RefusedOverride | None:
-    """Whether every result of the subject is within what an override accepts; None where it is.
+    """Return why an override does not accept all the build's results, or None if it does.
 
-    Only what ran to its end on an environment that was clean again can be accepted, and only what was measured.
-    ``repeated``: the ids of interrupted runs that can be accepted, because the scenario has run to its end since.
+    Only measured values from runs that completed and left the environment clean can be accepted. ``repeated``: the ids of
+    interrupted runs that can be accepted too, because the scenario has run to completion since.
     """
     if not any(objective_of(run, entry.objective) for result in results for run in result.runs):
         return RefusedOverride("not-run", "the scenario has not run with that objective")
@@ -131,7 +135,10 @@ def accepts(entry: Override, results: Sequence[PastScenario], *, repeated: Colle
 
 
 def missed(results: Iterable[PastScenario], objective: str) -> list[tuple[PastRun, PastObjective | None]]:
-    """The runs that an override must accept. In a result with a verdict, runs without evidence about the objective are not."""
+    """Return the runs in which an objective did not pass, and which an override must therefore accept.
+
+    In a result that passed or failed, runs without evidence about the objective are left out.
+    """
     found = []
     for result in results:
         for run in result.runs:
@@ -143,12 +150,15 @@ def missed(results: Iterable[PastScenario], objective: str) -> list[tuple[PastRu
 
 
 def timed(run: PastRun, objective: PastObjective | None) -> bool:
-    """Whether a whole run measured a time that was too long, or close to the limit."""
+    """Return whether a complete run measured a time that exceeded the limit, or was too close to it to pass."""
     return objective is not None and objective.verdict in _MEASURED_LATE and objective.hi is not None and _whole(run)
 
 
 def beyond_raised_limit(entry: Override, results: Iterable[PastScenario], eased: Eased | None) -> RefusedOverride | None:
-    """Where the build raised the limit, the accepted time bounds the runs that passed, too."""
+    """Reject an override if the build raised the objective's limit and any run exceeded the accepted time.
+
+    In that case, the accepted time also bounds the runs that passed.
+    """
     if entry.accept.within is None or eased is None or all(one.objective != entry.objective for one in eased.easings):
         return None
     seen = (objective_of(run, entry.objective) for result in results for run in result.runs)
@@ -156,7 +166,7 @@ def beyond_raised_limit(entry: Override, results: Iterable[PastScenario], eased:
 
 
 def covers(entry: Override, results: Iterable[PastScenario]) -> bool:
-    """Whether every time of an objective that passed is within what an override accepts: it may then be slower than before."""
+    """Return whether every run's time is within what an override accepts, which then also excuses a slowdown."""
     seen = [(run, objective_of(run, entry.objective)) for result in results for run in result.runs]
     limit = entry.accept.within
     return limit is not None and all(
@@ -165,7 +175,7 @@ def covers(entry: Override, results: Iterable[PastScenario]) -> bool:
 
 
 def accepts_nights(entry: Override, failed: Sequence[PastScenario], limit: Failures | None) -> bool:
-    """Whether an override accepts in how many nights an objective failed, where those are more than the policy lets through."""
+    """Return whether an override accepts an objective's failed nights, where those exceed the policy's limit."""
     most = entry.accept.failing_runs
     if limit is None or most is None or not limit.at_most < len(failed) <= most:
         return False
@@ -177,6 +187,7 @@ def _whole(run: PastRun) -> bool:
 
 
 def _beyond_time(entry: Override, bad: Iterable[PastObjective]) -> RefusedOverride | None:
+    """Reject an override if any time is unmeasured or longer than the override accepts."""
     assert entry.accept.within is not None
     for one in bad:
         if one.hi is None:
@@ -188,6 +199,7 @@ def _beyond_time(entry: Override, bad: Iterable[PastObjective]) -> RefusedOverri
 
 
 def _beyond_count(entry: Override, bad: list[PastObjective]) -> RefusedOverride | None:
+    """Reject an override if more runs failed than it accepts, or if a run is undecided."""
     assert entry.accept.failing_runs is not None
     if len(bad) > entry.accept.failing_runs:
         return RefusedOverride("beyond", f"it accepts {entry.accept}, but {len(bad)} failed")

@@ -1,8 +1,7 @@
-"""What history came to know after its first release, in tables of their own: the schema that all versions share stays as it is.
+"""Optional tables that extend the index without changing the schema that all released versions share.
 
-Takes a connection; gives which of these tables can be written, and makes the missing ones. Older versions do not know them
-and leave them alone. So nothing hangs on a foreign key: what an older version writes anew keeps what is known of it here. Where
-a table or a row is missing, that is "not known" and never an error.
+Older versions do not know these tables and leave them alone. The tables have no foreign keys, so their rows survive when an
+older version rewrites an invocation. A missing table or row means "unknown" and is never an error.
 """
 
 from __future__ import annotations
@@ -17,16 +16,16 @@ from meshkit_chaos.history import tables as t
 
 ADDED: Final = tuple(t.metadata.tables[name] for name in layout.OPTIONAL)
 UNRELEASED: Final = ("0005", "0006")
-"""Schemas of builds that were never released: they had the same facts in columns more, which nobody needs to fill."""
+"""The schema versions of unreleased builds. They kept the same facts in extra columns, which need not be filled."""
 
 
 def writable(connection: Connection, table: sa.Table) -> bool:
-    """Whether the table is there and this user may read and write it."""
+    """Return whether an optional table exists and this database user may read and write it."""
     return table.name in layout.usable(connection, ("SELECT", "INSERT", "DELETE"))
 
 
 def missing(connection: Connection) -> bool:
-    """Whether there is a table to make, and this user may make it."""
+    """Return whether an optional table is missing and this database user may create it."""
     if connection.dialect.name == "sqlite":
         return len(layout.in_sqlite(connection)) < len(layout.OPTIONAL)
     lacking = "SELECT 1 FROM unnest(CAST(:names AS text[])) AS name WHERE to_regclass(name) IS NULL"
@@ -36,7 +35,7 @@ def missing(connection: Connection) -> bool:
 
 
 def make(connection: Connection) -> None:
-    """Make those that are missing. Who may do something with results may do it with them."""
+    """Create the missing optional tables, with the same privileges as the ``results`` table."""
     there = frozenset(sa.inspect(connection).get_table_names())
     lacking = [table for table in ADDED if table.name not in there]
     t.metadata.create_all(connection, tables=lacking, checkfirst=False)
@@ -58,7 +57,7 @@ _AS_RESULTS: Final = """
 
 
 def bring_back(connection: Connection, found: str) -> None:
-    """Take over what a build of an unreleased schema knew, and name the schema as every released version does."""
+    """Copy an unreleased schema's data into the optional tables, and set the released schema version."""
     make(connection)
     was = sa.text("SELECT invocation, scenario, was FROM results WHERE was <> ''")
     _take_over(connection, t.former_names, was)
@@ -68,6 +67,7 @@ def bring_back(connection: Connection, found: str) -> None:
 
 
 def _take_over(connection: Connection, table: sa.Table, query: sa.TextClause) -> None:
+    """Replace the content of a table with the rows that a query returns."""
     rows = [dict(row) for row in connection.execute(query).mappings()]
     connection.execute(sa.delete(table))
     if rows:

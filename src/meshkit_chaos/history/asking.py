@@ -1,8 +1,8 @@
-"""An ``Ask`` as queries, and what they find as whole results.
+"""The SQL queries that answer a ``ResultQuery``, and the assembly of their rows into results.
 
-Queries are written for a million results: each walks an index, newest first, and stops when it has enough. A subject that few
-invocations have is looked up first; one that most have is only compared on the way. Nothing but our own words is ever put
-into their text.
+The queries are designed for a million results: each walks an index, newest first, and stops when it has enough rows. A rare
+subject is looked up first, while a common one is only compared during the walk. Only constants are interpolated into the SQL
+text.
 """
 # ruff: noqa: S608  # see above
 
@@ -21,9 +21,9 @@ from meshkit_chaos.history.sql import AnyConnection
 from meshkit_chaos.judge.verdict import VerdictName
 
 _FEW: Final = 1000
-"""So many invocations of one subject are cheaper looked up than met on the way."""
+"""Below this number of invocations, looking a subject up is cheaper than filtering during an index walk."""
 _AT_ONCE: Final = 500
-"""Values in one IN list."""
+"""The number of values in one IN list."""
 _NEWEST_FIRST: Final = "ORDER BY at DESC, invocation DESC"
 _SUBJECT: Final = "(SELECT subject FROM invocations WHERE invocation = results.invocation) AS subject"
 _WAS: Final = (
@@ -41,11 +41,11 @@ _SCENARIOS: Final = """
         SELECT (SELECT min(scenario) FROM results WHERE scenario > name) FROM steps WHERE name IS NOT NULL
     )
     SELECT name FROM steps WHERE name IS NOT NULL"""
-"""Every scenario there ever was, by jumping along the index from one to the next."""
+"""The query for all scenario ids, which skips along the index from one id to the next."""
 
 
 def asked(connection: AnyConnection, ask: Ask) -> list[Row]:
-    """The rows of the results that are asked for, newest first."""
+    """Return the rows of the results that match a query, newest first."""
     few = _few_invocations(connection, ask.subject)
     if few == []:
         return []
@@ -61,12 +61,12 @@ def asked(connection: AnyConnection, ask: Ask) -> list[Row]:
 
 
 def of_invocation(connection: AnyConnection, invocation: str) -> list[Row]:
-    """The rows of its results, in the order in which they were announced."""
+    """Return the rows of an invocation's results, in the order in which the scenarios were announced."""
     return _results(connection, "invocation = :invocation ORDER BY position", invocation=invocation)
 
 
 def whole(connection: AnyConnection, rows: Sequence[Row]) -> list[PastScenario]:
-    """Results with their runs, each with its objectives."""
+    """Convert result rows into results, loading their runs and objectives."""
     runs: list[Row] = []
     for ids in batches([row["result"] for row in rows]):
         columns = f"*, {_STRUCK}" if layout.readable(connection, "strikes") else "*"
@@ -82,13 +82,16 @@ def whole(connection: AnyConnection, rows: Sequence[Row]) -> list[PastScenario]:
 
 
 def batches(values: list[Any], size: int = _AT_ONCE) -> Iterator[list[Any]]:
-    """Split values into lists of ``size``; the default is as many as one IN list takes."""
+    """Split values into lists of at most ``size``. The default fits one SQL IN list."""
     for start in range(0, len(values), size):
         yield values[start : start + size]
 
 
 def _newest_of_each(connection: AnyConnection, names: Sequence[str], ask: Ask) -> list[Row]:
-    """One seek in an index for each scenario, all in one question: a thousand questions would take a second."""
+    """Return the newest matching row of each scenario.
+
+    One statement does all the index seeks, because a thousand statements would take a second.
+    """
     where, values = _conditions(ask, None)
     named = {f"name{number}": name for number, name in enumerate(names)}
     wanted = ", ".join(f"(:{key})" for key in named)
@@ -98,7 +101,10 @@ def _newest_of_each(connection: AnyConnection, names: Sequence[str], ask: Ask) -
 
 
 def _of_scenario(connection: AnyConnection, name: str, ask: Ask, few: list[str] | None) -> list[Row]:
-    """One walk along an index for each verdict, so that what never happened is known at once and not searched for."""
+    """Return the matching result rows of one scenario, newest first.
+
+    Each verdict gets its own index walk, so that a verdict that never occurred costs no search.
+    """
     narrow: tuple[VerdictName, ...] = ask.verdicts or (get_args(VerdictName) if ask.environment_class else ())
     limit = "" if ask.newest is None else "LIMIT :newest"
     found: list[Row] = []
@@ -109,11 +115,12 @@ def _of_scenario(connection: AnyConnection, name: str, ask: Ask, few: list[str] 
 
 
 def _age(row: Row) -> tuple[int, str, int]:
+    """Return the sort key that orders result rows from oldest to newest."""
     return row["at"], row["invocation"], -row["position"]
 
 
 def _results(connection: AnyConnection, where: str, /, **values: Any) -> list[Row]:
-    """With the subject of the invocation and, where that can be known, the name that the scenario had before."""
+    """Select result rows, with the invocation's subject and, if available, the former scenario id and run context."""
     optional = (
         column for table, column in (("former_names", _WAS), ("contexts", _CONTEXT)) if layout.readable(connection, table)
     )
@@ -122,7 +129,7 @@ def _results(connection: AnyConnection, where: str, /, **values: Any) -> list[Ro
 
 
 def _conditions(ask: Ask, few: list[str] | None) -> tuple[str, dict[str, Any]]:
-    """What narrows the results besides their scenario, and the values that it names."""
+    """Return the SQL conditions for a query, apart from the scenario filter, and their parameter values."""
     values = {**structs.asdict(ask), "few": few}
     wanted = {
         "at >= :since": ask.since is not None,
@@ -134,14 +141,14 @@ def _conditions(ask: Ask, few: list[str] | None) -> tuple[str, dict[str, Any]]:
     }
     conditions = [text for text, holds in wanted.items() if holds]
     for n, (key, value) in enumerate(ask.subject.items()):
-        # compared outside of the brackets, PostgreSQL would expect it to be rare, and read all results instead of the newest
+        # With the comparison outside the subquery, PostgreSQL would expect few matches and read all results.
         conditions.append(f"(SELECT value = :value{n} FROM subjects WHERE invocation = results.invocation AND key = :key{n})")
         values |= {f"key{n}": key, f"value{n}": value}
     return " AND ".join(conditions) or "TRUE", values
 
 
 def _few_invocations(connection: AnyConnection, subject: dict[str, str]) -> list[str] | None:
-    """The invocations that have one pair of the subject, if there is a pair that only few have."""
+    """Return the invocations that have a rare label of the subject, or None if no label is rare."""
     query = "SELECT invocation FROM subjects WHERE key = :key AND value = :value LIMIT :few"
     for key, value in subject.items():
         found = sql.column(connection, query, key=key, value=value, few=_FEW)

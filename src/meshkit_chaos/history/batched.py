@@ -1,4 +1,7 @@
-"""Changes to several tables at once. For PostgreSQL they become one statement: a trip to the server costs more than a row."""
+"""Inserts and deletes across several tables.
+
+For PostgreSQL they are combined into one statement, because a round trip costs more than a row.
+"""
 # ruff: noqa: S608  # only the names of our own tables and columns are put into statements
 
 from __future__ import annotations
@@ -13,11 +16,11 @@ from sqlalchemy.engine import Connection
 from meshkit_chaos.history import sql
 
 Rows = dict[Table, list[dict[str, Any]]]
-"""A table comes after those that it refers to, and its rows all have the same columns."""
+"""Rows by table. Each table comes after those that it references, and its rows all have the same columns."""
 
 
 def insert(connection: Connection, new: Rows) -> None:
-    """Add the rows. They travel to PostgreSQL as JSON, so no limit on the number of parameters is met."""
+    """Insert rows into several tables. PostgreSQL receives them as JSON, which avoids the limit on parameters."""
     if connection.dialect.name == "sqlite":
         for table, rows in new.items():
             sql.insert(connection, table, rows)
@@ -33,12 +36,15 @@ def insert(connection: Connection, new: Rows) -> None:
 
 
 def delete(connection: Connection, tables: Sequence[Table], *, invocation: str) -> None:
-    """Remove the rows of an invocation."""
+    """Delete an invocation's rows from several tables."""
     _execute(connection, [f"DELETE FROM {table.name} WHERE invocation = :name" for table in tables], name=invocation)
 
 
 def _execute(connection: Connection, statements: Sequence[str], /, **values: str) -> None:
-    """None of them may read what another one writes. Foreign keys are checked when all are through."""
+    """Execute statements, as a single statement on PostgreSQL.
+
+    No statement may read what another one writes. Foreign keys are checked after all of them.
+    """
     if connection.dialect.name == "postgresql" and len(statements) > 1:
         parts = ", ".join(f"part{number} AS ({one})" for number, one in enumerate(statements[1:]))
         statements = [f"WITH {parts} {statements[0]}"]

@@ -1,4 +1,4 @@
-"""What else than the commit differs between two results of a scenario: where a setting changed, no commit is blamed. Pure."""
+"""Differences other than the commit between two results of a scenario. If a setting changed, no commit is blamed."""
 
 from __future__ import annotations
 
@@ -10,9 +10,10 @@ _MOMENTS = "the injection offsets"
 
 
 def besides(before: PastScenario, after: PastScenario, *, earlier: PastScenario | None = None) -> tuple[str, ...]:
-    """In words; empty where only the build can have done it, or nothing is known.
+    """Describe what changed between two results apart from the build, such as the settings or the tool version.
 
-    ``earlier``: the result before ``before``. Plans that differ from night to night anyway explain nothing.
+    Empty if only the build changed, or if nothing is known. ``earlier`` is the result before ``before``: plans that differ
+    every night anyway explain nothing.
     """
     found = []
     if _other_settings(before, after) and not (earlier is not None and _other_settings(earlier, before)):
@@ -29,7 +30,10 @@ def besides(before: PastScenario, after: PastScenario, *, earlier: PastScenario 
 
 
 def _other_settings(one: PastScenario, other: PastScenario) -> bool:
-    """A plan includes the digests of built binaries. Where only plans are known, a new binary may be all that differs."""
+    """Return whether two results are known to have run with different settings.
+
+    A plan includes the digests of built binaries. So if only the plans are known, they count only when the binaries are equal.
+    """
     if one.context.settings and other.context.settings:
         return one.context.settings != other.context.settings
     binaries = [{facts.digest for run in result.runs for facts in run.executables} for result in (one, other)]
@@ -41,4 +45,5 @@ def _plans(one: PastScenario) -> set[str]:
 
 
 def _differ(one: set[str], other: set[str]) -> bool:
+    """Return whether both sets are non-empty and share no value."""
     return bool(one and other) and one.isdisjoint(other)

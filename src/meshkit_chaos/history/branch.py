@@ -1,9 +1,8 @@
-"""A shelf in an orphan branch of a git repository, so that history survives between CI jobs without any server.
+"""A file store in an orphan git branch, so that the history survives between CI jobs without a server.
 
-Files are added as new commits on top of what is there; nothing is ever forced. Everything happens in bare repositories of
-our own in a temporary folder: the work tree, index and references of the repository that the command is called in are not
-touched. Only its remotes and what it knows of authentication are read. Refuses, as HistoryProblem, a branch that holds
-something else, and whatever git refuses, in git's own words.
+Files are added as new commits, and nothing is force-pushed. All work happens in temporary bare repositories. From the current
+repository, only the remotes and authentication settings are read, and its work tree, index and refs are untouched. Raises
+HistoryProblem for a branch with other content, and for any git error, with git's own message.
 """
 
 from __future__ import annotations
@@ -27,7 +26,7 @@ _README: Final = b"""# History of meshkit-chaos
 
 This branch holds run bundles and marks, and no source code. It is only ever appended to, by `meshkit-chaos history push`.
 """
-"""Its bytes are what a branch is known by: they are never changed."""
+"""The exact bytes that identify a history branch. They must never change."""
 _KEPT: Final = "refs/kept/history"
 _PARTIAL: Final = {
     "core.repositoryformatversion": "1",
@@ -39,10 +38,11 @@ _TRIES: Final = 40
 
 
 class GitBranch:
-    """``git:PLACE#BRANCH``; PLACE is a path, a URL, or the name of a remote of the repository in the current folder.
+    """A file store in a git branch, addressed as ``git:PLACE#BRANCH``.
 
-    ``scratch`` is an empty folder, the caller's to remove. Names are fetched without contents where the server can do that, so
-    pushing to a large history stays cheap; contents come with the first ``read``.
+    PLACE is a path, a URL, or the name of a remote of the current repository. ``scratch`` is an empty directory that the caller
+    removes. If the server supports it, names are fetched without contents, so that pushing to a large history stays cheap.
+    Contents are fetched by the first ``read``.
     """
 
     def __init__(self, place: str, *, scratch: Path) -> None:
@@ -64,6 +64,7 @@ class GitBranch:
         self._known: dict[str, str] | None = None
 
     def names(self) -> frozenset[str]:
+        """Fetch the branch and return the names of its history files."""
         self._known = None
         return frozenset(self._files())
 
@@ -76,7 +77,10 @@ class GitBranch:
         return contents.do("cat-file", "blob", blob, done="read")
 
     def add(self, files: Mapping[str, bytes]) -> int:
-        """One commit with all of them. Whoever pushed in the meantime stays; ours is put on top, as often as it takes."""
+        """Push the files that the branch lacks as one commit, and return their number.
+
+        If another job pushed in the meantime, its commit is kept and the push is retried on top of it.
+        """
         written = {name: self._git.word("hash-object", "-w", "--stdin", data=data) for name, data in files.items()}
         refused = ""
         for attempt in range(_TRIES):
@@ -97,7 +101,7 @@ class GitBranch:
         raise self._git.problem(f"pushed to, because other jobs pushed first {_TRIES} times", refused)
 
     def _files(self) -> dict[str, str]:
-        """The blob of every file of ours by its name, as of the last look."""
+        """Return the blob id of each history file by name, cached from the last fetch."""
         if self._known is None:
             self._tip = self._look()
             if self._tip is not None:
@@ -106,23 +110,25 @@ class GitBranch:
         return self._known
 
     def _look(self) -> str | None:
-        """The commit that the branch is at now; None where there is no such branch."""
+        """Return the commit at the tip of the remote branch, or None if the branch does not exist."""
         lines = self._git.do("ls-remote", "--heads", "there", f"refs/heads/{self._branch}", done="reached").decode().split()
         return lines[0] if lines else None
 
     def _fetched(self) -> Git:
-        """A repository with the contents of all files that were seen."""
+        """Return a local repository with the contents of the branch's files, fetching them on first use."""
         if self._contents is None:
             self._contents = Git(self._scratch / "contents", where=self.where)
             self._fetch(self._contents, self.url)
         return self._contents
 
     def _fetch(self, git: Git, url: str, *options: str) -> str:
+        """Fetch the tip of the history branch into a local repository, and return its commit id."""
         wanted = f"+refs/heads/{self._branch}:{_KEPT}"
         git.do("fetch", "--quiet", "--no-tags", "--depth=1", *options, url, wanted, done="read")
         return git.word("rev-parse", _KEPT)
 
     def _listed(self) -> dict[str, str]:
+        """Return the blob ids of the fetched files by name. Raises HistoryProblem if the branch is not a history."""
         listed = self._git.do("ls-tree", "-r", "-z", "--full-tree", _KEPT).decode("utf-8", "replace")
         found: dict[str, str] = {}
         for line in listed.split("\0")[:-1]:
@@ -138,7 +144,7 @@ class GitBranch:
         return found
 
     def _commit(self, files: Mapping[str, str], parent: str | None) -> str:
-        """A commit with these blobs on top of what is there; its contents need not be here."""
+        """Create a commit that adds these blobs to ``parent``, and return its id. The parent's blobs need not be local."""
         self._git.do("read-tree", *([parent] if parent else ["--empty"]))
         lines = "".join(f"100644 {blob}\t{name}\n" for name, blob in sorted({**files, _MARKER: self._readme}.items()))
         self._git.do("update-index", "--add", "--index-info", data=lines.encode())

@@ -1,8 +1,7 @@
-"""A shelf in an S3-compatible bucket, by obstore (extra ``s3``). Credentials, region and endpoint come from ``AWS_*``
-variables.
+"""A file store in an S3-compatible bucket, through obstore (the extra ``s3``).
 
-Files are put with "only if it is not there", which the server decides: of two writers one is told that it came second. Refuses,
-as HistoryProblem, an address that is none, and whatever the server refuses.
+Credentials, region and endpoint come from the ``AWS_*`` variables. Files are created with a conditional put, so the server
+decides which of two writers came second. Raises UsageError for an invalid address, and HistoryProblem for any server error.
 """
 
 from __future__ import annotations
@@ -23,11 +22,11 @@ if TYPE_CHECKING:
 SCHEME: Final = "s3://"
 _RETRIES: Final[RetryConfig] = {"max_retries": 5, "retry_timeout": timedelta(seconds=60)}
 _AWAY: Final = re.compile(r"HTTP error|status code: (?:5\d\d|408|429)")
-"""How obstore tells of no answer, and of one that asks to come back later."""
+"""Matches obstore's messages for no response, and for a response that means "try again later"."""
 
 
 class BucketStore:
-    """``s3://bucket/prefix``. The prefix may be empty."""
+    """A file store at ``s3://bucket/prefix``. The prefix may be empty."""
 
     def __init__(self, url: str, *, retry: Retry = NO_RETRY) -> None:
         bucket, _, prefix = url.removeprefix(SCHEME).partition("/")
@@ -43,14 +42,14 @@ class BucketStore:
         return self._url
 
     def names(self, below: str = "") -> frozenset[str]:
-        import obstore  # noqa: PLC0415  # an extra, needed only here
+        import obstore  # noqa: PLC0415  # optional dependency
 
         with self._told("listed"):
             pages = obstore.list(self._store, below or None)
             return frozenset(item["path"] for page in pages for item in page if is_name(item["path"]))
 
     def read(self, name: str) -> bytes:
-        import obstore  # noqa: PLC0415  # an extra, needed only here
+        import obstore  # noqa: PLC0415  # optional dependency
 
         with self._told(f"read ({name})"):
             answer = obstore.get(self._store, name)
@@ -61,10 +60,11 @@ class BucketStore:
         return sum(self._retry(self._add, name, data) for name, data in sorted(files.items()))
 
     def _add(self, name: str, data: bytes) -> bool:
-        import obstore  # noqa: PLC0415  # an extra, needed only here
-        from obstore.exceptions import AlreadyExistsError  # noqa: PLC0415  # as above
+        """Upload one file unless it exists, and return whether it was uploaded."""
+        import obstore  # noqa: PLC0415  # optional dependency
+        from obstore.exceptions import AlreadyExistsError  # noqa: PLC0415  # optional dependency
 
-        if name in self._added and self._is_there(name):  # making sure of a file does not upload it again
+        if name in self._added and self._is_there(name):  # avoid uploading the file twice
             return False
         with self._told(f"written ({name})"):
             try:
@@ -83,14 +83,18 @@ class BucketStore:
         return True
 
     def remove(self, name: str) -> None:
-        import obstore  # noqa: PLC0415  # an extra, needed only here
+        import obstore  # noqa: PLC0415  # optional dependency
 
         with self._told(f"removed ({name})"):
             obstore.delete(self._store, name)
 
     @contextlib.contextmanager
     def _told(self, done: str) -> Iterator[None]:
-        from obstore.exceptions import BaseError  # noqa: PLC0415  # an extra, needed only here
+        """Convert obstore errors into HistoryProblem, or HistoryUnavailable if they are transient.
+
+        ``action`` completes the message "cannot be …".
+        """
+        from obstore.exceptions import BaseError  # noqa: PLC0415  # optional dependency
 
         try:
             yield
@@ -104,8 +108,9 @@ class BucketStore:
 
 
 def _open(bucket: str, prefix: str) -> S3Store:
+    """Open an obstore client for a bucket. Raises HistoryProblem if obstore is not installed."""
     try:
-        from obstore.store import S3Store  # noqa: PLC0415  # an extra, needed only here
+        from obstore.store import S3Store  # noqa: PLC0415  # optional dependency
     except ImportError as error:
         raise HistoryProblem(
             "a history in a bucket needs obstore, which is not installed",

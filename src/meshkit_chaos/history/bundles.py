@@ -1,8 +1,8 @@
-"""Bundles: the evidence of one invocation in one file, the same bytes inside for the same evidence on every machine.
+"""Bundles: reproducible archives that each contain the evidence of one invocation.
 
-A bundle is ``runs/2026/11/<invocation>-<digest>.tar.gz``; the digest is of the tar inside, so it does not depend on who
-compressed it. Bundles come from elsewhere: reading refuses, as HistoryProblem, whatever ``pack`` cannot have written
-(another name, a link, a path, a second copy, a bomb), before anything of it reaches a disk.
+A bundle is named ``runs/2026/11/<invocation>-<digest>.tar.gz``. The digest is that of the uncompressed tar, so it does not
+depend on the compressor. Bundles are untrusted input. Before anything reaches the disk, reading raises HistoryProblem for
+whatever ``pack_bundle`` cannot have written: a wrong name, a link, an unexpected path, a duplicate or a decompression bomb.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from meshkit_chaos.errors import HistoryProblem
 from meshkit_chaos.history.evidence import Evidence, digest, is_evidence
 
 LARGEST: Final = 128 * 2**20
-"""Bytes of evidence in one invocation. A nightly of twenty scenarios has a few MB."""
+"""The size limit for the evidence of one invocation. A nightly run of twenty scenarios has a few MB."""
 MOST_FILES: Final = 100_000
 _CROCKFORD: Final = "0123456789ABCDEFGHJKMNPQRSTVWXYZ"
 _ULID: Final = r"[0-9A-HJKMNP-TV-Z]{26}"
@@ -34,7 +34,7 @@ _CHUNK: Final = 2**20
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BundleName:
-    """What the name of a bundle says of it."""
+    """The parts of a bundle's file name: the invocation id and the digest."""
 
     name: str
     invocation: str
@@ -42,7 +42,7 @@ class BundleName:
 
     @property
     def began(self) -> int:
-        """When the invocation began, in ms of wall time: the first 48 bits of its ULID."""
+        """The start of the invocation in ms since the epoch, from the first 48 bits of its ULID."""
         ms = 0
         for letter in self.invocation[:10]:
             ms = ms << 5 | _CROCKFORD.index(letter)
@@ -50,18 +50,18 @@ class BundleName:
 
 
 def parse_name(name: str) -> BundleName | None:
-    """None where it is not the name of a bundle."""
+    """Parse a bundle's file name, or return None if it is not one."""
     found = _NAME.fullmatch(name)
     return BundleName(name=name, invocation=found[1], digest=found[2]) if found else None
 
 
 def is_ulid(text: str) -> bool:
-    """Whether it can be the identity of an invocation or a run."""
+    """Return whether a text is a ULID, the format of invocation and run ids."""
     return re.fullmatch(_ULID, text) is not None
 
 
 def collect(out: Path) -> dict[str, bytes]:
-    """The evidence in a results folder; what else is there is left out, and no link is followed. Raises HistoryProblem."""
+    """Read the evidence files in a results directory, without following links. Raises HistoryProblem."""
     evidence: dict[str, bytes] = {}
     total = 0
     for name, path in _regular_files(out):
@@ -76,11 +76,11 @@ def collect(out: Path) -> dict[str, bytes]:
 
 
 def _regular_files(folder: Path, inside: str = "") -> Iterator[tuple[str, Path]]:
-    """Those that lie where evidence does, by their names."""
+    """Yield the relative name and path of each regular file in the directories that can hold evidence."""
     try:
         entries = sorted(os.scandir(folder), key=lambda entry: entry.name)
     except OSError:
-        return  # the judge tells what is missing
+        return  # the evaluation reports missing files
     for entry in entries:
         name = inside + entry.name
         if entry.is_file(follow_symlinks=False):
@@ -90,17 +90,17 @@ def _regular_files(folder: Path, inside: str = "") -> Iterator[tuple[str, Path]]
 
 
 def pack(evidence: Evidence, *, invocation: str, wall_ns: int) -> tuple[str, bytes]:
-    """The name and the bytes of a bundle."""
+    """Pack an invocation's evidence, and return the bundle's name and bytes."""
     tar = tar_of(evidence)
     year, month = iso(wall_ns)[:7].split("-")
     text = sum(len(data) for name, data in evidence.items() if name.endswith(".jsonl"))
     samples = sum(map(len, evidence.values())) - text
-    level = 0 if samples > 0.9 * len(tar) else 6  # they are compressed already: trying again takes 30 ms a megabyte
+    level = 0 if samples > 0.9 * len(tar) else 6  # samples are already compressed; saves 30 ms per MB
     return f"runs/{year}/{month}/{invocation}-{digest(tar)[:16]}.tar.gz", gzip.compress(tar, compresslevel=level, mtime=0)
 
 
 def unpack(name: str, data: bytes) -> dict[str, bytes]:
-    """The evidence in a bundle. Raises HistoryProblem where it is not exactly what its name says."""
+    """Return the evidence files in a bundle. Raises HistoryProblem if the content does not exactly match the name."""
     told = parse_name(name)
     if told is None:
         raise HistoryProblem(
@@ -119,7 +119,7 @@ _HINT: Final = "delete or restore the bundle in the remote or artifact store tha
 
 
 def tar_of(evidence: Evidence) -> bytes:
-    """The same bytes for the same files, whoever writes them. Raises HistoryProblem for a name that is too long."""
+    """Build a reproducible tar archive of the files. Raises HistoryProblem for a name that is too long."""
     buffer = io.BytesIO()
     try:
         with tarfile.open(fileobj=buffer, mode="w", format=tarfile.USTAR_FORMAT) as tar:
@@ -133,7 +133,7 @@ def tar_of(evidence: Evidence) -> bytes:
 
 
 def decompressed(name: str, data: bytes) -> bytes:
-    """Decompress no more than the limit, whatever the bytes say."""
+    """Decompress gzip data. Raises HistoryProblem if it is damaged or exceeds the size limit."""
     unpacker, rest, out = zlib.decompressobj(wbits=31), data, io.BytesIO()
     try:
         while rest and not unpacker.eof:
@@ -148,7 +148,10 @@ def decompressed(name: str, data: bytes) -> bytes:
 
 
 def members(name: str, tar: bytes, *, may_hold: Callable[[str], bool] = is_evidence) -> dict[str, bytes]:
-    """The files in a tar: regular ones of names that it may hold, each once. Raises HistoryProblem for anything else."""
+    """Return the files in a tar archive by name.
+
+    Raises HistoryProblem for anything but regular files with unique, allowed names.
+    """
     evidence: dict[str, bytes] = {}
     try:
         with tarfile.open(fileobj=io.BytesIO(tar), mode="r:") as opened:
@@ -165,12 +168,13 @@ def members(name: str, tar: bytes, *, may_hold: Callable[[str], bool] = is_evide
 
 
 def _refuse_large(size: int, files: int, what: str) -> None:
+    """Raise HistoryProblem if the evidence has too many bytes or files."""
     if size > LARGEST or files > MOST_FILES:
         raise HistoryProblem(f"{what} contains more than {LARGEST} bytes or {MOST_FILES} files of evidence", hint=_HINT)
 
 
 def spread(evidence: Evidence, folder: Path) -> None:
-    """Write evidence into an empty folder of our own, where it can be read like any results folder."""
+    """Write evidence files into an empty private directory, which can then be read like any results directory."""
     for parent in {name.rpartition("/")[0] for name in evidence}:
         (folder / parent).mkdir(parents=True, exist_ok=True)
     for name, data in evidence.items():

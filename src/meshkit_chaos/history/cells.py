@@ -1,4 +1,4 @@
-"""A whole result as one cell of a table. Pure."""
+"""Summaries of scenario results as cells of an overview table."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from meshkit_chaos.history.striking import windows_of
 
 
 def cell_of(one: PastScenario) -> Cell:
-    """What a table of many shows of a result."""
+    """Summarise a result as one cell of an overview table, with its slowest objective."""
     slowest = max(_timed(one), key=lambda timed: slowness(timed.lo, timed.hi, timed.limit), default=None)
     return Cell(
         invocation=one.invocation,
@@ -32,12 +32,13 @@ def cell_of(one: PastScenario) -> Cell:
 
 
 def slowness(lo: int | None, hi: int | None, limit: int | None) -> tuple[bool, float, float]:
-    """What had no end is the slowest; else how much of its limit a time took."""
+    """Return a sort key for a measured time: times without an end are slowest, then by the share of the limit used."""
     lo = lo or 0
     return hi is None, (lo if hi is None else hi) / (limit or 1), float(lo)
 
 
 def _timed(one: PastScenario) -> Iterator[PastObjective]:
+    """Yield the measured, non-informational objectives with the result's verdict, from valid runs with it too."""
     for run in one.runs:
         if not run.invalidated and run.verdict == one.verdict:
             yield from (

@@ -1,10 +1,9 @@
-"""Which invocations changed since a moment: what was read of all others before is still true.
+"""Tracking of which invocations were added, changed or removed since an earlier state of the database.
 
-Takes an open database and a moment that it told before; gives the moment of now and the names of what was added, changed or
-thrown away in between. Where the moment means nothing to the database any more, it says that anything may have changed.
-
-The database notes changes itself (``noting``). SQLite has one writer, so numbers are in the order of
-commits. In PostgreSQL a smaller number may be committed later: a moment is a whole snapshot, and what it did not see is new.
+Anything that was read about other invocations is still valid. If the earlier state is no longer meaningful to the database,
+everything counts as changed. Triggers record the changes (see ``change_triggers``). SQLite has one writer, so its change
+numbers are in commit order. In PostgreSQL, a smaller number may be committed later, so a cursor holds a whole snapshot, and
+whatever that snapshot did not see is new.
 """
 
 from __future__ import annotations
@@ -20,9 +19,11 @@ from meshkit_chaos.history.tables import changes
 
 
 class Moment(Struct, frozen=True, kw_only=True):
-    """``seen``: what a transaction sees, in the database's words. ``watch``: since when it is surely the same database.
+    """A position in the database's change log.
 
-    ``form``: by what the tables and their triggers are known again; empty where some changes are not noted.
+    ``seen``: what a transaction could see, as a change number or a PostgreSQL snapshot. ``watch``: the generation of the
+    connection, within which the database is certainly the same. ``form``: a fingerprint of the tables and their triggers; empty
+    if some changes are not recorded.
     """
 
     watch: int
@@ -31,14 +32,20 @@ class Moment(Struct, frozen=True, kw_only=True):
 
 
 class Changed(Struct, frozen=True, kw_only=True):
-    """``invocations``: names of what is not as it was; None: nobody can tell, so all may be."""
+    """The invocations that changed since an earlier cursor, and the new cursor.
+
+    ``invocations`` is None if the changes are unknown, so that any invocation may have changed.
+    """
 
     moment: Moment
     invocations: frozenset[str] | None
 
 
 def changed_since(database: Database, since: Moment | None) -> Changed:
-    """What is read after this was asked is as new as the moment that it tells, or newer."""
+    """Return the invocations that changed since a cursor, together with the current cursor.
+
+    Anything that is read after this call is at least as new as the returned cursor.
+    """
     watch = database.watch
     with database.reading() as connection:
         form, seen = _form(connection), _seen(connection)
@@ -48,10 +55,12 @@ def changed_since(database: Database, since: Moment | None) -> Changed:
 
 
 def _form(connection: Connection) -> str:
+    """Return a fingerprint of the tables and change triggers, or an empty string if some changes are not recorded."""
     return str(connection.exec_driver_sql(_FORM[connection.dialect.name]).scalar_one())
 
 
 def _seen(connection: Connection) -> str:
+    """Return the last change number in SQLite, or the current snapshot in PostgreSQL."""
     return str(connection.exec_driver_sql(_SEEN[connection.dialect.name]).scalar_one())
 
 
@@ -77,8 +86,11 @@ _FORM: Final = {
             (CAST('runs' AS regclass), 'note_run')
         )""",
 }
-"""No trigger is called where a copy is put back, a table is emptied as a whole, or a subscription brings rows. Putting a copy
-back counts up SQLite's number of the schema; PostgreSQL's dumps make triggers anew, and an emptied table gets another file."""
+"""The queries that detect changes that fire no trigger: a restore, a truncated table, or rows from a subscription.
+
+A restore increments SQLite's schema version. In PostgreSQL, restoring a dump recreates the triggers, and a truncated table gets
+a new file.
+"""
 
 _SEEN: Final = {
     "sqlite": "SELECT coalesce(max(change), 0) FROM changes",
@@ -86,13 +98,17 @@ _SEEN: Final = {
         SELECT CASE WHEN pg_is_in_recovery() THEN concat(pg_snapshot_xmin(own), ':', pg_snapshot_xmin(own), ':')
             ELSE CAST(own AS text) END FROM pg_current_snapshot() AS own""",
 }
-"""A snapshot of a replica does not name what is under way, so it counts as having seen none from its first on."""
+"""The queries for the current position in the change log.
+
+A replica's snapshot does not list the transactions in progress, so it counts as having seen none from its ``xmin`` on.
+"""
 
 
 def _between(connection: Connection, before: str, now: str) -> frozenset[str] | None:
+    """Return the invocations that changed between two positions, or None if the change log was truncated."""
     if connection.dialect.name == "sqlite":
         if int(now) < int(before):
-            return None  # somebody took changes away
+            return None  # rows were deleted from the change log
         query = sa.select(changes.c.invocation).where(changes.c.change > int(before))
         return frozenset(connection.execute(query).scalars())
     rows = connection.execute(sa.select(changes.c.invocation, changes.c.xact).where(changes.c.xact >= _first_unseen(before)))
@@ -100,13 +116,15 @@ def _between(connection: Connection, before: str, now: str) -> frozenset[str] | 
 
 
 def _first_unseen(snapshot: str) -> int:
+    """Return the oldest transaction id that a PostgreSQL snapshot may not have seen."""
     return int(snapshot.partition(":")[0])
 
 
 def was_seen(xact: int, snapshot: str) -> bool:
-    """Whether a snapshot of PostgreSQL saw a transaction that is committed now.
+    """Return whether a PostgreSQL snapshot saw a transaction that is now committed.
 
-    A snapshot is ``first:end:underway``: it saw all before ``first``, none from ``end`` on, and between them those not named.
+    A snapshot is ``first:end:in_progress``. It saw all transactions before ``first``, none from ``end`` on, and between them
+    those that are not listed.
     """
     first, end, underway = snapshot.split(":")
     return xact < int(first) or (xact < int(end) and str(xact) not in underway.split(","))

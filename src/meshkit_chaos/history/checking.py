@@ -1,7 +1,9 @@
-"""Whether a history can be believed: every bundle against its digest, and the index against what follows from the bundles.
+"""Verification and rebuilding of a history.
 
-``rebuild`` makes the index say what the bundles, marks and records of deliveries say, in one transaction. An invocation whose
-bundle is gone or altered is kept as it is and told as a problem: evidence is never dropped in silence.
+Bundles are checked against their digests, and the index against the bundles.
+
+``rebuild_index`` recreates the index from the bundles, marks and delivery records in one transaction. An invocation whose
+bundle is missing or altered stays in the index and is reported as a problem, so evidence is never dropped silently.
 """
 
 from __future__ import annotations
@@ -28,7 +30,10 @@ from meshkit_chaos.slo.codec import decode
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CheckReport:
-    """Counts, and a file name and message for each finding. ``changed``: intact results that now evaluate differently."""
+    """The outcome of verifying or rebuilding a history: counts, and a file name and message for each problem.
+
+    ``changed``: intact results that now evaluate differently.
+    """
 
     invocations: int = 0
     marks: int = 0
@@ -39,7 +44,7 @@ class CheckReport:
 
 
 def verify(history: History) -> CheckReport:
-    """Judge every bundle again and compare. Changes nothing."""
+    """Check all stored files, evaluate every bundle again and compare it with the index. Changes nothing."""
     names, known = history.store.names(), history.bundles()
     marks = [name for name in names if is_mark(name)]
     deliveries = [name for name in names if is_delivery(name)]
@@ -63,6 +68,7 @@ def verify(history: History) -> CheckReport:
 
 
 def _differences(history: History, known: Mapping[str, str]) -> Iterator[tuple[str, IndexDifference]]:
+    """Yield each bundle that is unreadable, or whose new evaluation differs from the index, with the difference."""
     verdict_files = {one["invocation"]: one["digest"] for one in history.documents() if one["name"] == "verdict.json"}
     for invocation, bundle in sorted(known.items()):
         try:
@@ -80,7 +86,7 @@ def _differences(history: History, known: Mapping[str, str]) -> Iterator[tuple[s
 
 
 def _stored_verdict(history: History, of: str) -> InvocationVerdict | None:
-    """Return None for a missing or damaged file, which ``_wrong_document`` reports."""
+    """Read a stored ``verdict.json``. Returns None for a missing or damaged file, which ``_check_document`` reports."""
     try:
         return decode(history.store.read(f"sha256/{of[:2]}/{of[2:]}"), InvocationVerdict)
     except (ChaosError, msgspec.MsgspecError):
@@ -88,7 +94,10 @@ def _stored_verdict(history: History, of: str) -> InvocationVerdict | None:
 
 
 def _wrong_bundles(history: History, names: frozenset[str], known: Mapping[str, str]) -> Iterator[tuple[str, str]]:
-    """Bundles that the index does not name must be earlier states of what it knows, or left by a prune that was killed."""
+    """Yield the name and problem of each stored bundle that is wrongly missing from the index.
+
+    Such a bundle is only harmless if it is an earlier state of an indexed invocation, or was left by an interrupted prune.
+    """
     thrown_away = history.pruned() - known.keys()
     for name in sorted(names - set(known.values())):
         told = parse_name(name)
@@ -107,6 +116,7 @@ def _wrong_bundles(history: History, names: frozenset[str], known: Mapping[str, 
 
 
 def _wrong_marks(history: History, names: list[str]) -> Iterator[tuple[str, str]]:
+    """Yield the name and problem of each mark file that is damaged or missing from the index."""
     for name in sorted(names):
         try:
             mark = read_mark(name, history.store.read(name))
@@ -118,6 +128,7 @@ def _wrong_marks(history: History, names: list[str]) -> Iterator[tuple[str, str]
 
 
 def _wrong_deliveries(history: History, names: list[str]) -> Iterator[tuple[str, str]]:
+    """Yield the name and problem of each delivery record that is damaged or newer than the index."""
     known = {one.key: one for one in history.deliveries()}
     for name in sorted(names):
         try:
@@ -130,7 +141,7 @@ def _wrong_deliveries(history: History, names: list[str]) -> Iterator[tuple[str,
 
 
 def _wrong_logs(history: History, names: frozenset[str]) -> Iterator[tuple[str, str]]:
-    """Logs that can be read; that there are none is no problem."""
+    """Yield the name and problem of each unreadable log archive. Missing logs are no problem."""
     for name in sorted(names):
         if bundle_of_logs(name) is not None:
             try:
@@ -140,6 +151,7 @@ def _wrong_logs(history: History, names: frozenset[str]) -> Iterator[tuple[str, 
 
 
 def _wrong_document(history: History, of: str, names: frozenset[str]) -> str:
+    """Describe the problem if a derived document is missing or altered, or return an empty string."""
     name = f"sha256/{of[:2]}/{of[2:]}"
     if name not in names:
         return "the file is missing; run `history rebuild` to regenerate it"
@@ -148,8 +160,9 @@ def _wrong_document(history: History, of: str, names: frozenset[str]) -> str:
 
 
 def rebuild(history: History, *, documents: Documents = no_documents) -> CheckReport:
-    """Derive everything again, from every bundle, mark and record. Of an invocation's states the one that goes furthest
-    counts.
+    """Rebuild the index from all stored bundles, marks and delivery records.
+
+    If an invocation has several bundles, the most complete one is used.
     """
     names = history.store.names()
     furthest, problems = _furthest(history, names)
@@ -180,7 +193,7 @@ def rebuild(history: History, *, documents: Documents = no_documents) -> CheckRe
 
 
 def _put_said(connection: Connection, name: str, data: bytes) -> None:
-    """What people said of runs, and what they were told."""
+    """Write a stored mark or delivery record into the index."""
     if is_mark(name):
         writing.put_mark(connection, read_mark(name, data))
     else:
@@ -188,7 +201,7 @@ def _put_said(connection: Connection, name: str, data: bytes) -> None:
 
 
 def _furthest(history: History, names: frozenset[str]) -> tuple[dict[str, str], list[tuple[str, str]]]:
-    """The furthest bundle of every invocation that was not thrown away, and what is wrong with others."""
+    """Return the most complete bundle of each invocation that was not pruned, and the problems with other bundles."""
     thrown_away = history.pruned() - history.bundles().keys()
     furthest: dict[str, str] = {}
     problems: list[tuple[str, str]] = []

@@ -1,7 +1,7 @@
-"""Results that name a cluster in their subject. A pass in one cluster says nothing about a failure in another.
+"""Grouping of results by the ``cluster`` label of their subject.
 
-Some people make a new cluster for every run. Such names tell nothing apart, and their results are read as one series. Pure but
-for the questions to history.
+A pass in one cluster is no evidence against a failure in another. Some users create a new cluster for every run. Such names
+distinguish nothing, so their results are treated as one series.
 """
 
 from __future__ import annotations
@@ -20,23 +20,29 @@ _LOOKED_AT: Final = 20
 
 
 class Dated(Protocol):
-    """An invocation, or one of its results."""
+    """Anything with a time and subject labels: an invocation, or one of its results."""
 
     @property
-    def at(self) -> int: ...
+    def at(self) -> int:
+        """The start time of the invocation, in ns since the epoch."""
+        ...
+
     @property
-    def subject(self) -> dict[str, str]: ...
+    def subject(self) -> dict[str, str]:
+        """The labels that identify the build under test."""
+        ...
 
 
 _Result = TypeVar("_Result", bound=Dated)
 
 
 def cluster_of(one: Dated) -> str:
+    """Return the ``cluster`` label of an invocation or result, or an empty string."""
     return one.subject.get("cluster", "")
 
 
 def by_cluster(results: Iterable[_Result]) -> dict[str, list[_Result]]:
-    """In their order. Those that name no cluster are under the empty name."""
+    """Group results by cluster, keeping their order. Results without a cluster are under the empty name."""
     found: dict[str, list[_Result]] = {}
     for one in results:
         found.setdefault(cluster_of(one), []).append(one)
@@ -44,31 +50,36 @@ def by_cluster(results: Iterable[_Result]) -> dict[str, list[_Result]]:
 
 
 def build_of(one: Dated) -> dict[str, str]:
-    """What the subjects of all clusters of one fan-out have in common."""
+    """Return the subject labels without ``cluster``, which all clusters of one fan-out have in common."""
     return {key: value for key, value in one.subject.items() if key != "cluster"}
 
 
 def with_cluster(one: Dated, sentence: str) -> str:
+    """Prefix a sentence with the entry's cluster name, if it has one."""
     return f"cluster {cluster_of(one)}: {sentence}" if cluster_of(one) else sentence
 
 
 def only_in(cluster: str, ask: Ask) -> Ask:
+    """Return the query restricted to the results of one cluster."""
     return structs.replace(ask, subject={"cluster": cluster, **ask.subject})
 
 
 def same_round(one: Dated, other: Dated) -> bool:
-    """Whether they may be jobs of one fan-out, or one job and its retry."""
+    """Return whether two entries are close enough in time to be jobs of one fan-out, or a job and its retry."""
     same_commit = one.subject.get("commit") == other.subject.get("commit")
     return abs(one.at - other.at) <= (_ROUND_OF_ONE_COMMIT if same_commit else _ROUND).ns
 
 
 def seen_once(results: Sequence[Dated]) -> bool:
-    """Whether a cluster with these results took part in one round only."""
+    """Return whether all these results of a cluster belong to a single fan-out."""
     return all(same_round(one, results[0]) for one in results)
 
 
 def is_throwaway(one: Dated, history: HistoryReader, ask: Ask) -> bool:
-    """Whether its cluster is new, and so was the last one of the round before. ``ask``: for the results to look at."""
+    """Return whether an entry's cluster seems single-use: it is new, and so was the previous fan-out's last one.
+
+    ``query`` selects the results to consider.
+    """
     if not seen_once([one, *history.results(only_in(cluster_of(one), ask))]):
         return False
     before = next((other for other in history.results(ask) if cluster_of(other) and not same_round(one, other)), None)
@@ -76,13 +87,16 @@ def is_throwaway(one: Dated, history: HistoryReader, ask: Ask) -> bool:
 
 
 def series_of(one: Dated, results: Sequence[_Result]) -> Sequence[_Result]:
-    """The results that tell how it came to this one: those of its cluster, unless that has no past."""
+    """Return the results from an entry's cluster, or all results if that cluster has no history of its own."""
     own = [other for other in results if cluster_of(other) == cluster_of(one)]
     return own if cluster_of(one) and len({other.subject.get("commit", other.at) for other in own}) > 1 else results
 
 
 def deciding_result(results: Sequence[PastScenario]) -> PastScenario | None:
-    """The newest that counts, or a failure of that build which is still another cluster's last word. Newest first."""
+    """Return the newest valid result, or a failure of the same build that is still another cluster's latest result.
+
+    ``results`` are newest first.
+    """
     latest: dict[str, PastScenario] = {}
     for one in results:
         if one.counts:
@@ -95,7 +109,10 @@ def deciding_result(results: Sequence[PastScenario]) -> PastScenario | None:
 
 
 def with_failing_cluster(history: HistoryReader, results: Sequence[PastScenario]) -> Sequence[PastScenario]:
-    """The newest results of a scenario, and those of a cluster that fails with the newest build: many passes may bury them."""
+    """Extend a scenario's newest results with those of a cluster that is failing on the newest build.
+
+    Many passes from other clusters could otherwise hide that cluster.
+    """
     newest = results[0]
     if not cluster_of(newest):
         return results

@@ -1,4 +1,4 @@
-"""The command line that repeats a recorded run. Pure."""
+"""Construction of the command line that repeats a recorded run."""
 
 from __future__ import annotations
 
@@ -11,7 +11,10 @@ _BUILT = "native-build"
 
 
 def run_command(scenario: str, context: RunContext, more: Iterable[str] = ()) -> str:
-    """Run a scenario (all, if it is empty) with the files and variables of an earlier run, and its native build."""
+    """Return the shell command that runs a scenario with the files, variables and native build of an earlier run.
+
+    An empty ``scenario`` runs all scenarios.
+    """
     words = ["meshkit-chaos", "run", *filter(None, [scenario]), *context.options, *more]
     if not context.built_from:
         return shlex.join(words)
@@ -20,4 +23,5 @@ def run_command(scenario: str, context: RunContext, more: Iterable[str] = ()) ->
 
 
 def subject_options(pairs: Mapping[str, str]) -> list[str]:
+    """Return a ``--subject key=value`` option for each label."""
     return [word for key, value in pairs.items() for word in ("--subject", f"{key}={value}")]

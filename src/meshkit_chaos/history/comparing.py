@@ -1,8 +1,8 @@
-"""Two sets of results beside each other, scenario by scenario and objective by objective. Pure.
+"""Side-by-side comparison of two sets of results, by scenario and objective.
 
-Times are intervals, so a difference is only told where they do not overlap, and as what it is at least. Where a side has
-several runs, its slowest one speaks: a comparison does not hide the worst, and says so where the others made it a pass. Runs
-that people set aside have no time, and a side made of them says that it does not count.
+Times are intervals, so a difference is only reported if they do not overlap, and then as a lower bound. If a side has several
+runs, its slowest run is shown, with a note if the other runs made the result a pass. Runs that were marked as invalid have no
+time, and their side is noted as ignored.
 """
 
 from __future__ import annotations
@@ -20,7 +20,10 @@ SET_ASIDE: Final = "ignored: a run was marked invalid"
 
 
 class Side(Struct, frozen=True, kw_only=True):
-    """What one side says of an objective, or (without a time) of the scenario. ``note``: why that is not the whole of it."""
+    """One side of a comparison: the verdict and time of an objective, or only the verdict of a scenario.
+
+    ``note`` is a caveat, such as that the result is flaky or simulated.
+    """
 
     verdict: VerdictName
     lo: int | None = None
@@ -29,7 +32,10 @@ class Side(Struct, frozen=True, kw_only=True):
 
 
 class ObjectiveDifference(Struct, frozen=True, kw_only=True):
-    """``objective`` empty: the whole scenario. A side that is not there is None. ``difference`` in words; empty for none."""
+    """The difference between two results in one objective, or in the whole scenario if ``objective`` is empty.
+
+    A missing side is None. ``difference`` is a description, and empty if there is no difference.
+    """
 
     scenario: str
     objective: str
@@ -39,7 +45,7 @@ class ObjectiveDifference(Struct, frozen=True, kw_only=True):
 
 
 def compare(before: Sequence[PastScenario], after: Sequence[PastScenario]) -> tuple[ObjectiveDifference, ...]:
-    """Every scenario of either side, those of ``after`` first."""
+    """Compare every scenario and objective of two sets of results, listing the scenarios of ``after`` first."""
     first, second = ({one.scenario: one for one in side} for side in (before, after))
     out: list[ObjectiveDifference] = []
     for name in dict.fromkeys((*second, *first)):
@@ -51,12 +57,14 @@ def compare(before: Sequence[PastScenario], after: Sequence[PastScenario]) -> tu
 
 
 def _whole(one: PastScenario | None) -> Side | None:
+    """Return one side of a comparison for a whole scenario, or None if it has no result."""
     if one is None:
         return None
     return Side(verdict=one.verdict, note=SET_ASIDE if not one.counts else "simulated" if one.simulated else "")
 
 
 def _slowest(past: PastScenario | None, name: str) -> Side | None:
+    """Return one side of a comparison for an objective, with the time of its slowest valid run, or None."""
     told = [one for run in (past.runs if past else ()) for one in run.objectives if one.name == name]
     if past is None or not told:
         return None
@@ -69,6 +77,7 @@ def _slowest(past: PastScenario | None, name: str) -> Side | None:
 
 
 def _reach(one: PastObjective) -> tuple[bool, int]:
+    """Return a sort key for an objective's time, in which a time without an end is the longest."""
     return one.hi is None, one.hi if one.hi is not None else one.lo or 0
 
 
@@ -79,6 +88,7 @@ def _compared(scenario: str, objective: str, before: Side | None, after: Side | 
 
 
 def _difference(before: Side | None, after: Side | None) -> str:
+    """Describe how the verdict and the time changed between two sides."""
     if before is None or after is None:
         return "" if before is after else "only on one side"
     told = [f"{before.verdict} became {after.verdict}"] if before.verdict != after.verdict else []

@@ -1,8 +1,8 @@
-"""The database behind a history: opened, brought to the newest schema, and used in transactions.
+"""The SQLite or PostgreSQL database of a history: connections, schema migration and transactions.
 
-Takes the URL of SQLite (one file, WAL) or PostgreSQL. Refuses, as a HistoryProblem that says who must act, a database that
-cannot be opened, that a newer version wrote, or whose driver is not installed. A writing transaction holds the only write
-lock from its beginning, so what it read stays true, and it is on disk when it ends.
+Raises HistoryProblem, with a hint, if the database cannot be opened, was written by a newer version, or needs a driver that is
+not installed. SQLite is one file in WAL mode. There, a write transaction holds the only write lock from its start, so what it
+has read stays valid. A write transaction is on disk when it ends.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ from meshkit_chaos.history.tables import metadata
 _WAIT_MS: Final = 60_000
 _WRITES: Final = "meshkit_chaos_writes"
 _MIGRATION_LOCK: Final = 0x6D65_7368
-"""Any number will do, as long as every version of this program takes the same."""
+"""The id of the advisory lock for migrations. It is arbitrary, but must be the same in every version."""
 
 
 NOW: Final = {
@@ -44,21 +44,25 @@ _HAS_VERSION: Final = {
     "postgresql": "SELECT 1 FROM pg_class WHERE relname = 'alembic_version' AND pg_table_is_visible(oid)",
 }
 _AWAY: Final = ("08", "25P03", "53300", "57P01", "57P02", "57P03")
-"""PostgreSQL's codes for a connection that broke or was ended, too many connections, and a server that stops or starts."""
+"""PostgreSQL's codes for a lost connection, too many connections, and a server that stops or starts."""
 _NOT_LET_IN: Final = ("authentication", "password", "pg_hba", "does not exist", "permission denied", "certificate")
-"""A connection that fails has no code; these words tell that waiting does not help."""
+"""Words in a connection error, which has no code, that show that retrying will not help."""
 
 _STATE: Final = {
     "sqlite": "PRAGMA data_version",
     "postgresql": "SELECT concat(pg_current_snapshot(), CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() END)",
 }
-"""The snapshot of a replica does not tell which of the transactions under way has ended; how much it has replayed does."""
+"""The queries for a token that changes with the data.
+
+A replica's snapshot does not show which running transactions have ended, so its replay position is added.
+"""
 
 
 class Database:
-    """An open database of the newest schema. ``name`` is how people are told of it, without a password.
+    """An open history database with the newest schema.
 
-    ``retry``: how those wait for it whose transactions can be repeated.
+    ``name`` is its location for messages, without a password. ``retry`` is the policy for callers whose transactions can be
+    repeated.
     """
 
     def __init__(self, engine: Engine, *, name: str, retry: Retry = NO_RETRY) -> None:
@@ -77,18 +81,21 @@ class Database:
 
     @property
     def watch(self) -> int:
-        """Another number means: the connection that ``state`` asks was lost, so it may not be the same database any more."""
+        """A counter that changes when ``change_token`` reconnects, after which the database may be a different one."""
         return self._watches
 
     def only_read(self) -> None:
-        """From now on nothing is written through this: not by us, and not by a query that we were talked into."""
+        """Make all further connections read-only, so that neither our code nor an injected query can write."""
         self._only_read = True
         self._engine.dispose()
         event.listen(self._engine, "connect", _refuse_writes_in_sqlite if self.is_sqlite else _refuse_writes_in_postgres)
 
     @contextlib.contextmanager
     def reading(self, *, snapshot: bool = True) -> Iterator[Connection]:
-        """One consistent view, whatever others write meanwhile. A single query needs no ``snapshot``, which saves two trips."""
+        """Open a read transaction with a consistent view of the data.
+
+        A single query needs no ``snapshot``, which saves two round trips.
+        """
         level = "REPEATABLE READ" if snapshot or self._only_read else "AUTOCOMMIT"
         options = {} if self.is_sqlite else {"isolation_level": level}
         with self._told(), self._engine.connect().execution_options(**options) as connection, connection.begin():
@@ -96,7 +103,7 @@ class Database:
 
     @contextlib.contextmanager
     def writing(self) -> Iterator[Connection]:
-        """All or nothing, and on disk afterwards."""
+        """Open an atomic write transaction, which is on disk when it ends."""
         if self._only_read:
             raise HistoryProblem(
                 f"the history in {self.name} was opened read-only", hint="this is a bug in meshkit-chaos; please report it"
@@ -105,23 +112,23 @@ class Database:
             yield connection
 
     def state(self) -> str:
-        """A word for what is in it: while it stays the same, nobody has changed anything. What is read after the word was
-        asked for is as new as the word, or newer.
+        """Return a token that stays the same only while the data is unchanged.
 
-        SQLite counts the changes that other connections made, so the asking one only asks. PostgreSQL tells which transactions
-        can be seen, of all its databases: the word may change although nothing did here, and never the other way round.
-        Another file in the place of SQLite's is another database. Raises HistoryProblem where there is none any more.
+        Anything that is read after this call is at least as new as the token. SQLite counts the changes of other connections,
+        so a dedicated connection is used. PostgreSQL reports the visible transactions of all its databases, so the token may
+        change although this data did not, but never the reverse. A replaced SQLite file counts as another database. Raises
+        HistoryProblem if the database no longer exists.
         """
         with self._told(), self._asking:
             self._follow_file()
             try:
                 return self._state()
-            except SQLAlchemyError:  # the server may have been started anew meanwhile
+            except SQLAlchemyError:  # the server may have restarted
                 self._look_away()
                 return self._state()
 
     def _follow_file(self) -> None:
-        """Connections go on reading the file that they opened, wherever it is."""
+        """Drop all connections if the SQLite file was replaced, because they would keep reading the old file."""
         if not self.is_sqlite:
             return
         try:
@@ -136,7 +143,11 @@ class Database:
             self._file = file
 
     def _state(self) -> str:
-        """In a transaction of its own: a longer one would see the same for ever. SQLite counts for each connection anew."""
+        """Query the change token on the dedicated connection.
+
+        Each query has its own transaction, because a longer one would always see the same state. SQLite's counter restarts for
+        each connection, so the token includes the generation.
+        """
         if self._watch is None:
             options = {} if self.is_sqlite else {"isolation_level": "AUTOCOMMIT"}
             self._watch = self._engine.connect().execution_options(**options)
@@ -145,6 +156,7 @@ class Database:
             return f"{self._watches}:{self._watch.exec_driver_sql(_STATE[self._engine.dialect.name]).scalar()}"
 
     def _look_away(self) -> None:
+        """Close the dedicated connection that polls for changes."""
         if self._watch is not None:
             self._watch.invalidate()
             self._watch.close()
@@ -157,6 +169,7 @@ class Database:
 
     @contextlib.contextmanager
     def _told(self) -> Iterator[None]:
+        """Convert SQLAlchemy errors into HistoryProblem."""
         try:
             yield
         except (DBAPIError, SQLAlchemyError) as error:
@@ -164,12 +177,12 @@ class Database:
 
 
 def database_ns(connection: Connection) -> int:
-    """Wall-clock ns as the database counts them: the same for every machine that asks it."""
+    """Return the database's current time in ns since the epoch, which is the same clock for all clients."""
     return int(connection.exec_driver_sql(NOW[connection.dialect.name]).scalar_one())
 
 
 def open_sqlite(path: Path) -> Database:
-    """Open a file, which is made if it is not there. Raises HistoryProblem."""
+    """Open a SQLite history database, creating the file if necessary. Raises HistoryProblem."""
     engine = sa.create_engine(URL.create("sqlite", database=str(path)), connect_args={"timeout": _WAIT_MS / 1000})
     event.listen(engine, "connect", _prepare_sqlite)
     event.listen(engine, "begin", _begin_sqlite)
@@ -177,9 +190,12 @@ def open_sqlite(path: Path) -> Database:
 
 
 def open_postgres(url: str, *, retry: Retry = NO_RETRY, area: str = "") -> Database:
-    """Open ``postgresql://…``, or a project's schema in it. Raises HistoryProblem, also where the driver is not installed."""
+    """Open a PostgreSQL history database, or the schema of the project ``area`` in it.
+
+    Raises HistoryProblem, also if the driver is not installed.
+    """
     try:
-        import psycopg  # noqa: F401, PLC0415  # only to say clearly that it is missing
+        import psycopg  # noqa: F401, PLC0415  # for a clear error message
     except ImportError as error:
         raise HistoryProblem(
             "a history in PostgreSQL needs the driver psycopg, which is not installed",
@@ -204,7 +220,7 @@ def open_postgres(url: str, *, retry: Retry = NO_RETRY, area: str = "") -> Datab
 
 
 def _project_schema(database: Database, area: str) -> str:
-    """The schema of a project's area, which is created if it is missing."""
+    """Return the name of the PostgreSQL schema for a project's area, creating the schema if it is missing."""
     with database.reading(snapshot=False) as connection:
         around = str(connection.exec_driver_sql("SELECT current_schema()").scalar())
         schema = re.sub(r"[^a-z0-9_]", "_", f"{'chaos' if around == 'public' else around.lower()[:20]}_{area}")
@@ -231,7 +247,7 @@ def _opened(engine: Engine, *, name: str, retry: Retry = NO_RETRY) -> Database:
 
 
 def _prepare_sqlite(connection: Any, _: object) -> None:
-    """Transactions are begun by us, not by the driver; readers never wait for a writer."""
+    """Configure a SQLite connection for explicit transactions, and for WAL so that readers never wait."""
     connection.isolation_level = None
     for pragma in (f"busy_timeout = {_WAIT_MS}", "journal_mode = WAL", "synchronous = FULL", "foreign_keys = ON"):
         connection.execute(f"PRAGMA {pragma}").close()
@@ -246,26 +262,28 @@ def _refuse_writes_in_postgres(connection: Any, _: object) -> None:
 
 
 def _begin_sqlite(connection: Connection) -> None:
+    """Begin a SQLite transaction, taking the write lock immediately if it is a write transaction."""
     connection.exec_driver_sql("BEGIN IMMEDIATE" if connection.get_execution_options().get(_WRITES) else "BEGIN")
 
 
 def _migrate(database: Database) -> None:
+    """Upgrade the database to the newest schema, and create missing optional tables if possible."""
     with database.reading(snapshot=False) as connection:
         found = _version(connection)
         lacking = found == HEAD and additions.missing(connection)
     if found != HEAD:
         with _migrating(database) as connection:
-            found = _version(connection)  # somebody else may have been faster
+            found = _version(connection)  # another process may have migrated it
             if found != HEAD:
                 _upgrade(connection, found, name=database.name)
     elif lacking:
-        with contextlib.suppress(HistoryProblem), _migrating(database) as connection:  # it can be read without them
+        with contextlib.suppress(HistoryProblem), _migrating(database) as connection:  # reading works without them
             additions.make(connection)
 
 
 @contextlib.contextmanager
 def _migrating(database: Database) -> Iterator[Connection]:
-    """A writing transaction, while nobody else changes tables."""
+    """Open a write transaction that excludes other schema changes."""
     with database.writing() as connection:
         if not database.is_sqlite:
             connection.execute(sa.select(sa.func.pg_advisory_xact_lock(_MIGRATION_LOCK)))
@@ -279,13 +297,14 @@ def _version(connection: Connection) -> str | None:
 
 
 def _upgrade(connection: Connection, found: str | None, *, name: str) -> None:
+    """Create or migrate the tables from the given schema version. Raises HistoryProblem if that version is too new."""
     if found in additions.UNRELEASED:
         additions.bring_back(connection, found)
         return
     if found is None and not sa.inspect(connection).get_table_names():
         _make(connection)
         return
-    from alembic import command  # noqa: PLC0415  # only where there is something to migrate
+    from alembic import command  # noqa: PLC0415  # only needed for a migration
     from alembic.config import Config  # noqa: PLC0415  # as above
     from alembic.script import ScriptDirectory  # noqa: PLC0415  # as above
 
@@ -303,7 +322,7 @@ def _upgrade(connection: Connection, found: str | None, *, name: str) -> None:
 
 
 def _make(connection: Connection) -> None:
-    """A new index, without the history of its tables: alembic takes longer to import than all of them to be made."""
+    """Create all tables of a new index directly, because importing alembic takes longer than creating them."""
     metadata.create_all(connection, checkfirst=False)
     note_changes(connection)
     connection.execute(sa.text("CREATE TABLE alembic_version (version_num VARCHAR(32) NOT NULL PRIMARY KEY)"))
@@ -311,6 +330,7 @@ def _make(connection: Connection) -> None:
 
 
 def _is_away(error: SQLAlchemyError) -> bool:
+    """Return whether a database error means that the server is temporarily unavailable."""
     cause = getattr(error, "orig", None)
     code: str | None = getattr(cause, "sqlstate", "")
     if code is None:
@@ -319,6 +339,7 @@ def _is_away(error: SQLAlchemyError) -> bool:
 
 
 def _problem(name: str, error: SQLAlchemyError) -> HistoryProblem:
+    """Convert a database error into a HistoryProblem with a suitable hint."""
     cause = str(getattr(error, "orig", None) or error).strip().splitlines()[0]
     if _is_away(error):
         return HistoryAway(

@@ -1,9 +1,9 @@
-"""Records of what people were told, and what they are still to be told: small files beside bundles and marks, so they travel.
+"""Records of sent and pending notifications, stored as small files that are pushed and pulled with bundles.
 
-A record is one state of one row of the outbox (``deliveries/2026/11/<key>-<revision>-<digest>.json``, the key by its digest).
-Of one key the state that ``rank`` puts highest holds: delivered before all else, then the higher revision. So records can be
-added in any order, and what was delivered anywhere is never sent again. What the action says is text to this room. Reading
-refuses, as HistoryProblem, a record whose bytes are not those that its name says, and one that no row can hold.
+A record is one state of one outbox row, named ``deliveries/2026/11/<key digest>-<revision>-<digest>.json``. For each key, the
+state with the highest ``rank`` wins: delivered first, then the higher revision. So records can be added in any order, and a
+notification that was delivered anywhere is never sent again. This package treats the action as opaque text. Reading raises
+HistoryProblem for a record that does not match its name, or that does not fit in a row.
 """
 
 from __future__ import annotations
@@ -22,18 +22,19 @@ from meshkit_chaos.slo.codec import decode, encode
 
 _NAME: Final = re.compile(r"deliveries/\d{4}/\d{2}/([0-9a-f]{16})-(\d{4,10})-([0-9a-f]{16})\.json")
 _LARGEST: Final = 32 * 2**20
-"""A storm of five thousand scenarios is a record of one or two MiB."""
+"""The size limit of a record. A storm of five thousand scenarios takes one or two MiB."""
 _FOREIGN: Final = "it was not written by meshkit-chaos"
 _LATEST: Final = 253_402_300_800 * 10**9
 """The year 10000."""
 RowState = Literal["pending", "dead", "sending", "ambiguous", "superseded", "delivered"]
-"""In the order in which one is believed more than another of the same revision."""
+"""The states of a delivery, from lowest to highest precedence within one revision."""
 _STRENGTH: Final = {state: strength for strength, state in enumerate(get_args(RowState))}
 
 
 class DeliveryRecord(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """One row of the outbox, but for who is at it. ``action`` and ``receipt`` are JSON, ``receipt`` empty where there is
-    none.
+    """One row of the notification outbox, without the worker that has claimed it.
+
+    ``action`` and ``receipt`` are JSON. ``receipt`` is empty if there is none.
     """
 
     key: str
@@ -55,6 +56,7 @@ class DeliveryRecord(Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
 
     @property
     def rank(self) -> tuple[bool, int, int]:
+        """The sort key that decides which record of one key wins: delivered first, then by revision, then by state."""
         return self.state == "delivered", self.revision, _STRENGTH[self.state]
 
 
@@ -62,11 +64,12 @@ COLUMNS: Final = DeliveryRecord.__struct_fields__
 
 
 def is_delivery(name: str) -> bool:
+    """Return whether a file name is that of a delivery record."""
     return _NAME.fullmatch(name) is not None
 
 
 def delivery_file(delivery: DeliveryRecord) -> tuple[str, bytes]:
-    """Its name and its bytes: the same for the same state, whoever writes it."""
+    """Return the file name and bytes of a delivery record. The same state always gives the same file."""
     data = encode(delivery)
     year, month = iso(delivery.at)[:7].split("-")
     name = f"{_short(delivery.key)}-{delivery.revision:04d}-{digest(data)[:16]}.json"
@@ -74,7 +77,7 @@ def delivery_file(delivery: DeliveryRecord) -> tuple[str, bytes]:
 
 
 def read_delivery(name: str, data: bytes) -> DeliveryRecord:
-    """Raises HistoryProblem."""
+    """Decode and validate a delivery record file. Raises HistoryProblem."""
     found = _NAME.fullmatch(name)
     if len(data) > _LARGEST:
         raise HistoryProblem(f"the delivery record {name[:200]!r} is larger than {_LARGEST} bytes", hint=_FOREIGN)
@@ -103,7 +106,7 @@ def read_delivery(name: str, data: bytes) -> DeliveryRecord:
 
 
 def newest(deliveries: Iterable[DeliveryRecord]) -> dict[str, DeliveryRecord]:
-    """Of each key the state that holds."""
+    """Return the highest-ranking record for each delivery key."""
     found: dict[str, DeliveryRecord] = {}
     for one in deliveries:
         if one.key not in found or one.rank > found[one.key].rank:
@@ -116,5 +119,5 @@ def _short(key: str) -> str:
 
 
 def delivery_of(row: Any) -> DeliveryRecord:
-    """A row of the table as a value."""
+    """Convert a row of the outbox table into a delivery record."""
     return DeliveryRecord(**{name: row[name] for name in COLUMNS})

@@ -1,4 +1,7 @@
-"""The results of one invocation → what history keeps of them. Pure: the same results give the same values, on every machine."""
+"""Conversion of an invocation's results into the values that the history stores.
+
+The same results give the same values on every machine.
+"""
 
 from __future__ import annotations
 
@@ -23,9 +26,9 @@ from meshkit_chaos.slo.codec import encode
 
 
 def past(results: Results) -> tuple[PastInvocation, tuple[PastScenario, ...]]:
-    """An invocation and every scenario of it, in the order in which they were announced; one without a result is there too.
+    """Convert results into the history's record of the invocation and of each scenario, in announced order.
 
-    Refuses a what-if with ValueError: what other thresholds would have said is no history.
+    Scenarios without a result are included. Raises ValueError for a what-if verdict, which is never stored.
     """
     verdict, started = results.verdict, results.started
     if verdict.what_if:
@@ -77,7 +80,7 @@ def _scenario(
 
 
 def _context(started: InvocationStarted, record: Record | None) -> RunContext:
-    """Earlier versions did not record their options. For those, the environment of the plan is named."""
+    """Return how a scenario was started. For records without options, ``--env`` is taken from the plan."""
     environment = record.started.plan.environment if record is not None and record.started is not None else None
     options = started.options
     if options is None:
@@ -93,7 +96,7 @@ def _context(started: InvocationStarted, record: Record | None) -> RunContext:
 
 
 def _sentence(one: Repetition, runs: list[Verdict]) -> str:
-    """What came of it; of an invalid one also why, as whoever reads it later has no record at hand."""
+    """Return a scenario's summary, with the reason if it is invalid, because later readers do not have the record."""
     findings = (finding for run in runs for finding in run.findings)
     why = next((one for one in findings if one.about != "objective" and one.verdict == "invalid"), None)
     if one.verdict != "invalid" or why is None:
@@ -126,17 +129,17 @@ def _run(verdict: Verdict, record: Record) -> PastRun:
 
 
 def instants(record: Record) -> tuple[int, int]:
-    """First and last event in wall-clock ns; zeros where the record does not tell."""
+    """Return the times of a run's first and last event in ns since the epoch, or zeros if it never started."""
     if record.started is None:
         return 0, 0
     return record.started.wall_ns, record.started.wall_ns + record.entries[-1].t - record.entries[0].t
 
 
 def plan_digest(record: Record, *, binaries: bool = True) -> str:
-    """SHA-256 of the plan without its seed and when it strikes; empty without a plan.
+    """Return the SHA-256 of a run's plan without its seed and injection timing, or an empty string without a plan.
 
-    Runs of one digest did the same to the same kind of mesh. When they struck is told by itself: older versions do not know of
-    it, and come to the same digest. Without ``binaries``, two builds of one environment have the same digest.
+    Runs with the same digest did the same to the same kind of system. The timing is stored separately, so that older versions,
+    which do not know it, compute the same digest. Without ``binaries``, two builds of one environment have the same digest.
     """
     if record.started is None:
         return ""
@@ -149,7 +152,7 @@ def plan_digest(record: Record, *, binaries: bool = True) -> str:
     environment = plan["environment"]
     for binary in () if binaries else environment["binaries"].values():
         binary["digest"] = ""
-    plan["capabilities"].pop("conditions", None)  # what an environment could do; which of it a run did stands in its steps
+    plan["capabilities"].pop("conditions", None)  # only a capability; the steps show what the run did
     external = (environment["metrics"] or {}).get("external") or {}
     for place, added in (
         (plan, _PLAN),
@@ -172,7 +175,7 @@ def plan_digest(record: Record, *, binaries: bool = True) -> str:
 
 
 _ABSENT: Final = (b',"dependency":null', b',"same":false', b',"between":null', b',"binary":false')
-"""They stand in steps that do not have such a thing. No text of a user can hold them: quotes are escaped there."""
+"""The encoded fields of steps that do not use them. User text cannot contain them, because its quotes are escaped."""
 _PLAN: Final[dict[str, object]] = {"moment": "0s", "aimed": False}
 _SCENARIO: Final[dict[str, object]] = {"spread": "0s"}
 _ENVIRONMENT: Final[dict[str, object]] = {
@@ -197,12 +200,14 @@ _STEADY_STATE: Final[dict[str, object]] = {"within": str(Duration(0))}
 _MEMBER: Final[dict[str, object]] = {"user": ""}
 _CLIENT: Final[dict[str, object]] = {"user": "", "once": False}
 _PROBE: Final[dict[str, object]] = {"asked_from": ""}
-"""What plans of the first release did not tell, with what was meant there. Left out, so that its digests stay as they are; each
-field that a plan gets belongs here, too."""
+"""The defaults of the fields that the oldest plans lack.
+
+A field at its default is left out of the digest, so that stored digests stay valid. Add every new plan field to these tables.
+"""
 
 
 def executables(record: Record) -> tuple[BinaryFacts, ...]:
-    """The binaries of the environment as they were verified at deployment, each once, by name."""
+    """Return the environment's binaries as verified at deployment, each once, sorted by name."""
     deployed = record.last(ev.DeployDone)
     members = deployed[1].members if deployed is not None else ()
     found = {member.executable.name: member.executable for member in members if member.executable is not None}
@@ -210,13 +215,13 @@ def executables(record: Record) -> tuple[BinaryFacts, ...]:
 
 
 def faults(record: Record) -> tuple[str, ...]:
-    """The kinds of faults that bit a member, in the order in which they were meant to."""
+    """Return the kinds of faults that took effect on a member, in the order in which they were started."""
     bit = {observed.node for _, observed in record.of(ev.EffectObserved) if observed.bit}
     return tuple(dict.fromkeys(intent.fault for _, intent in record.of(ev.FaultIntended) if intent.node in bit))
 
 
 def past_objectives(verdict: Verdict) -> tuple[PastObjective, ...]:
-    """Every objective of a run, the informational ones with their own verdict."""
+    """Convert every objective of a run for the history. Informational objectives keep their own verdict."""
     joined = objective_verdicts(verdict)
     return tuple(
         _objective(finding, joined.get(finding.id, finding.verdict))

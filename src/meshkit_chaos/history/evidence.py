@@ -1,7 +1,6 @@
-"""The evidence of an invocation as a mapping of names to bytes: its log, the journals of its runs, and their sample blocks.
+"""The evidence of an invocation as a mapping of file names to bytes: its log, run journals and sample blocks.
 
-Everything else in a results folder is derived from these, or (logs) judged by nobody. Pure: ``goes_on`` says whether one
-state of an invocation holds all of another.
+Everything else in a results directory is derived from these files or, like member logs, affects no verdict.
 """
 
 from __future__ import annotations
@@ -21,22 +20,25 @@ Evidence = Mapping[str, bytes]
 
 
 def is_evidence(name: str) -> bool:
-    """Whether a name inside a results folder is one of evidence. No other name is ever read from a bundle."""
+    """Return whether a path in a results directory is an evidence file. No other path is ever read from a bundle."""
     return _NAME.fullmatch(name) is not None
 
 
 def goes_on(earlier: Evidence, later: Evidence) -> bool:
-    """Whether ``later`` holds everything of ``earlier``, its log and journals perhaps longer."""
+    """Return whether ``later`` contains all the evidence of ``earlier``, possibly with a longer log and journals."""
     return all(name in later and _continued(name, data, later[name]) for name, data in earlier.items())
 
 
 def _continued(name: str, earlier: bytes, later: bytes) -> bool:
-    """A torn last line is cut off when another writer takes over; all whole ones stay."""
+    """Return whether ``later`` equals ``earlier`` or, for a JSON lines file, starts with all its complete lines.
+
+    An incomplete last line is cut off when another writer takes over.
+    """
     if name.endswith(".jsonl"):
         return later.startswith(earlier[: earlier.rfind(b"\n") + 1])
     return later == earlier
 
 
 def digest(data: bytes) -> str:
-    """SHA-256 in hex."""
+    """Return the SHA-256 of the data, in hex."""
     return hashlib.sha256(data).hexdigest()

@@ -1,7 +1,7 @@
-"""Where bundles, marks and documents are kept: names → bytes, append-only but for pruning. A folder here; S3 and git beside it.
+"""The interface of the stores for bundles, marks and documents, and its implementation in a local directory.
 
-A name is a relative path of plain words. ``add`` never replaces: whoever comes second with a name finds that it is there. A
-folder's files appear whole or not at all, and no link in it is followed.
+A store maps names to bytes, and is append-only except for pruning. A name is a relative path of plain words. ``add`` never
+replaces a file. In a directory, files appear atomically and links are not followed.
 """
 
 from __future__ import annotations
@@ -19,48 +19,56 @@ from meshkit_chaos.errors import HistoryProblem
 from meshkit_chaos.history.evidence import digest
 
 LARGEST: Final = 256 * 2**20
-"""Bytes in one file of a shelf. Whatever is larger was not put there by this program."""
+"""The size limit for one stored file. Anything larger was not written by this program."""
 _NAME: Final = re.compile(r"[a-z0-9][A-Za-z0-9_-]*(?:/[A-Za-z0-9][A-Za-z0-9_.-]*)*")
 
 
 class FileStore(Protocol):
-    """A place that keeps files. ``where`` is how people are told of it."""
+    """An append-only store of named files, such as a directory, an S3 bucket or a git branch."""
 
     @property
-    def where(self) -> str: ...
-    def names(self) -> frozenset[str]: ...
+    def where(self) -> str:
+        """The location of the store, for messages."""
+        ...
+
+    def names(self) -> frozenset[str]:
+        """Return the names of all stored files."""
+        ...
+
     def read(self, name: str) -> bytes:
-        """Raises HistoryProblem where there is none, or it is too large."""
+        """Return a file's bytes. Raises HistoryProblem if it is missing or too large."""
         ...
 
     def add(self, files: Mapping[str, bytes]) -> int:
-        """Put files there that are not yet; how many that were. All are there on return."""
+        """Store the files that do not exist yet, and return their number. All files exist afterwards."""
         ...
 
 
 class Store(FileStore, Protocol):
-    """A shelf from which files can be taken away."""
+    """A file store that can also list a subdirectory and remove files."""
 
     def names(self, below: str = "") -> frozenset[str]:
-        """``below``: only those in this folder of it."""
+        """Return the names of the stored files, or only of those in the directory ``below``."""
         ...
 
-    def remove(self, name: str) -> None: ...
+    def remove(self, name: str) -> None:
+        """Delete a file from the store."""
+        ...
 
 
 def is_name(name: str) -> bool:
-    """Whether a name stays inside the shelf on every kind of it."""
+    """Return whether a file name is valid and cannot escape from any kind of store."""
     return len(name) <= 400 and _NAME.fullmatch(name) is not None
 
 
 def blob_name(data: bytes) -> str:
-    """The name of a document by its content."""
+    """Return the content-addressed file name for a document, from its SHA-256."""
     hexed = digest(data)
     return f"sha256/{hexed[:2]}/{hexed[2:]}"
 
 
 class FolderStore:
-    """Files below a folder, which is made with its first file."""
+    """A file store in a local directory, which is created with its first file."""
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
@@ -73,6 +81,7 @@ class FolderStore:
         return frozenset(filter(is_name, self._files(f"{below}/" if below else "")))
 
     def _files(self, prefix: str) -> Iterator[str]:
+        """Yield the names of all regular files below a prefix, without following links."""
         try:
             with os.scandir(self._folder / prefix) as entries:
                 for entry in entries:
@@ -101,7 +110,7 @@ class FolderStore:
 
     def add(self, files: Mapping[str, bytes]) -> int:
         added = sum(self._add(name, data) for name, data in sorted(files.items()))
-        # At the end, where one write to the disk serves all folders: also those of an attempt that broke off.
+        # Sync last, so that one disk write serves all directories, including those of an interrupted attempt.
         for folder in {name.rpartition("/")[0] for name in files} if added else ():
             try:
                 _sync(self._folder / folder)
@@ -110,6 +119,7 @@ class FolderStore:
         return added
 
     def _add(self, name: str, data: bytes) -> bool:
+        """Write one file atomically unless it exists, and return whether it was written."""
         path = self._path(name)
         if os.path.lexists(path):
             return False
@@ -137,6 +147,7 @@ class FolderStore:
             raise self._problem("removed", error, name) from error
 
     def _path(self, name: str) -> Path:
+        """Return the path of a stored file. Raises HistoryProblem if the name is invalid or leads outside the store."""
         if not is_name(name):
             raise HistoryProblem(f"{name[:200]!r} is not a valid file name in a history")
         path = self._folder / name
@@ -146,6 +157,7 @@ class FolderStore:
         return path
 
     def _problem(self, done: str, error: OSError, name: str = "") -> HistoryProblem:
+        """Convert an OS error into a HistoryProblem. ``action`` completes the message "cannot be …"."""
         return HistoryProblem(
             f"{self._folder / name} cannot be {done}: {error.strerror}",
             hint="check that it exists, its permissions, and the free disk space",
@@ -153,7 +165,7 @@ class FolderStore:
 
 
 def refuse_large(size: int, what: str) -> None:
-    """Raises HistoryProblem for more bytes than a file on a shelf may have."""
+    """Raise HistoryProblem if a size exceeds the limit for a stored file."""
     if size > LARGEST:
         raise HistoryProblem(
             f"{what} is larger than {LARGEST} bytes",

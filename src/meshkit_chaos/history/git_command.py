@@ -1,7 +1,6 @@
-"""Git, run as a command in a bare repository of our own, with what the user's repository knows of authentication.
+"""Git commands in a private bare repository, with the authentication settings of the user's repository.
 
-Takes arguments and bytes, gives what git printed. Refuses, as HistoryProblem, a git that is missing, that takes too long,
-or that ends with an error, in its own words and without passwords.
+Raises HistoryProblem if git is missing, times out or fails. The message quotes git, with passwords removed.
 """
 
 from __future__ import annotations
@@ -19,7 +18,7 @@ _AUTHENTICATION: Final = r"^(http\.|credential\.|url\.|core\.sshcommand$)"
 
 
 class Git:
-    """Commands in one bare repository, which is made. ``where`` is what people are told that they are about."""
+    """A newly created bare git repository in which commands can be run. ``where`` names the remote in error messages."""
 
     def __init__(self, folder: Path, *, where: str) -> None:
         self._folder = folder
@@ -30,22 +29,26 @@ class Git:
         self.do("init", "--quiet", "--bare", str(folder))
 
     def do(self, *arguments: str, data: bytes = b"", done: str = "used") -> bytes:
-        """What it printed. Raises HistoryProblem: it "cannot be ``done``"."""
+        """Run a git command and return its output.
+
+        Raises HistoryProblem on failure. ``action`` completes the message "cannot be …".
+        """
         ended = self._run(*arguments, data=data)
         if ended.returncode != 0:
             raise self.problem(done, _said(ended))
         return ended.stdout
 
     def word(self, *arguments: str, data: bytes = b"") -> str:
-        """The one word that it printed, such as the name of an object."""
+        """Run a git command and return its output as stripped text, such as an object id."""
         return self.do(*arguments, data=data).decode().strip()
 
     def refused(self, *arguments: str) -> str:
-        """Why it ended with an error; empty if it did not."""
+        """Run a git command and return its error message, or an empty string if it succeeded."""
         ended = self._run(*arguments)
         return "" if ended.returncode == 0 else _said(ended)
 
     def _run(self, *arguments: str, data: bytes = b"") -> subprocess.CompletedProcess[bytes]:
+        """Run git without checking its exit code. Raises HistoryProblem if git is missing or times out."""
         try:
             return call_git(arguments, directory=self._folder, timeout_s=_LONGEST_S, environment=self._environment, stdin=data)
         except GitUnavailable as error:
@@ -54,7 +57,7 @@ class Git:
             raise HistoryProblem(str(error), hint="install it, or use a directory or s3:// instead") from error
 
     def problem(self, done: str, said: str) -> HistoryProblem:
-        """The error that says what git said, also of the checkout whose authentication it would not read."""
+        """Build a HistoryProblem from git's message, and add why the checkout's authentication was unreadable, if it was."""
         usual = "check the URL, the job's permissions (contents: write), and that the branch is not protected"
         more = f"; and in this checkout: {self._unread}" if self._unread else ""
         return HistoryProblem(
@@ -63,13 +66,17 @@ class Git:
 
 
 def _said(ended: subprocess.CompletedProcess[bytes]) -> str:
+    """Return the error output of a failed git command as one line, without hints and passwords."""
     lines = without_password(ended.stderr.decode("utf-8", "replace")).split("\n")
     told = [line.strip() for line in lines if line.strip() and not line.startswith("hint:")]
     return "; ".join(told)[:600] or f"git exited with code {ended.returncode}"
 
 
 def _environment(settings: list[tuple[str, str]]) -> dict[str, str]:
-    """Git's environment: nothing of a surrounding git command, no question to anybody, our name on commits."""
+    """Return the environment variables for git: these config settings, no prompts, and meshkit-chaos as the author.
+
+    The variables of a surrounding git command are removed.
+    """
     plain = {key: value for key, value in os.environ.items() if not key.startswith("GIT_") or key.startswith("GIT_SSH")}
     given = {
         f"GIT_CONFIG_{what}_{index}": text
@@ -89,9 +96,9 @@ _AUTHOR: Final = {"NAME": "meshkit-chaos", "EMAIL": "meshkit-chaos@users.noreply
 
 
 def _settings() -> tuple[list[tuple[str, str]], str]:
-    """What the repository in the current folder knows of authentication, such as the header that a CI's checkout leaves.
+    """Return the current repository's authentication settings, such as the header that a CI checkout leaves.
 
-    With it, why git does not read a repository that is there; empty where it does, or where there is none.
+    The second value is git's message if it rejects the repository because of its owner, and otherwise empty.
     """
     done = _ask("config", "--local", "--includes", "--null", "--get-regexp", _AUTHENTICATION)
     pairs = (entry.partition("\n") for entry in done.stdout.decode("utf-8", "replace").split("\0") if entry)
@@ -101,9 +108,9 @@ def _settings() -> tuple[list[tuple[str, str]], str]:
 
 
 def resolved(name: str) -> str:
-    """A remote's name as its URL, and a path as an absolute one.
+    """Resolve a remote's name to its URL, and a path to an absolute path.
 
-    Raises HistoryProblem, in git's own words, for the name of a remote that it does not tell.
+    Raises HistoryProblem, with git's message, for a remote name that git cannot resolve.
     """
     asked = _ask("remote", "get-url", name) if not set("/\\") & set(name) else None
     if asked is None or (asked.returncode != 0 and (":" in name or Path(name).exists())):
@@ -117,7 +124,7 @@ def resolved(name: str) -> str:
 
 
 def _ask(*arguments: str) -> subprocess.CompletedProcess[bytes]:
-    """Ask the repository in the current folder. That git is missing or hangs, is told as its own refusal."""
+    """Run git in the current directory. If git is missing or hangs, that is returned as a failed process."""
     try:
         return call_git(arguments)
     except GitUnavailable as error:

@@ -1,8 +1,8 @@
-"""A history: its index, the shelf where bundles, marks and documents lie, and what may be done with both.
+"""The ``History`` class: an index database, a file store, and the operations that add to both.
 
-Takes results folders and bundles; answers as ``HistoryReader``. What the index holds follows from the bundles and marks on the
-shelf, so it can be made again. Refuses, as HistoryProblem, evidence that contradicts what is known of the same invocation, and
-evidence that a secret leaked into. A bundle is on the shelf before the index names it, in one transaction for each invocation.
+The index is derived from the stored bundles and marks, so it can be rebuilt. Raises HistoryProblem for evidence that
+contradicts what is known of the same invocation, or that a secret leaked into. A bundle is stored before the index refers to
+it, and each invocation is indexed in one transaction.
 """
 
 from __future__ import annotations
@@ -38,22 +38,25 @@ if TYPE_CHECKING:
 How = Literal["new", "grew", "known", "older", "pruned"]
 Documents = Callable[["Results"], Mapping[str, bytes]]
 Within = Callable[[Connection, PastInvocation, tuple[PastScenario, ...], How], None]
-"""What else is written in the transaction that takes an invocation in: both are there afterwards, or neither."""
+"""A callback for additional writes in an import's transaction, so that both are committed or neither."""
 
 
 def no_documents(results: Results) -> Mapping[str, bytes]:
-    """Keep the evidence only."""
+    """Render no documents, so that an import stores only the evidence."""
     del results
     return {}
 
 
 def nothing_else(*_: object) -> None:
-    """Write the results only."""
+    """Do nothing. This is the default hook for additional writes during an import."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Added:
-    """What became of one invocation. ``older``: more of it is known already; ``pruned``: it was thrown away, and stays so."""
+    """The outcome of importing one invocation.
+
+    Status ``older``: the history has a more complete copy. Status ``pruned``: it was pruned, and is not imported again.
+    """
 
     invocation: str
     how: How
@@ -62,7 +65,7 @@ class Added:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Derived:
-    """One state of an invocation: its evidence as a bundle, and everything that follows from it."""
+    """One state of an invocation: its evidence as a bundle, and the results and documents derived from it."""
 
     bundle: str
     data: bytes
@@ -73,9 +76,9 @@ class Derived:
 
 
 class History(IndexReader):
-    """Close it when done; it is its own context manager.
+    """An open history, made of an index database and a file store. Use it as a context manager, or close it.
 
-    ``key_area``: the project's area here or in its remote, which sets the keys of its messages apart from other projects'.
+    ``key_area``: the project's area here or in its remote, which keeps its notification keys apart from other projects'.
     """
 
     def __init__(self, database: Database, store: Store, clock: Clock, *, key_area: str = MAIN) -> None:
@@ -95,10 +98,11 @@ class History(IndexReader):
         self.database.close()
 
     def add(self, out: Path, *, documents: Documents = no_documents, within: Within = nothing_else) -> Added:
-        """Take in the results in a folder. Twice is once; a run that grew replaces what it was. ``within`` is called for what
-        was not known.
+        """Import the results in a directory.
 
-        Raises JournalDamaged where the folder holds no invocation, HistoryProblem as the module says.
+        Importing twice has no effect, and an invocation that has grown replaces its earlier state. ``hook`` is called only for
+        new evidence. Raises JournalDamaged if the directory holds no invocation, and HistoryProblem for contradictory evidence
+        or a leaked secret.
         """
         evidence = collect(out)
         if LOG not in evidence:
@@ -110,15 +114,19 @@ class History(IndexReader):
         return added
 
     def add_logs(self, name: str, data: bytes) -> None:
-        """Take in logs that came from elsewhere with their bundle. Raises HistoryProblem for altered ones."""
+        """Store a log archive that was pulled with its bundle. Raises HistoryProblem if it was altered."""
         unpack_logs(name, data)
         self.store.add({name: data})
 
     def add_bundle(self, name: str, data: bytes, *, documents: Documents = no_documents) -> Added:
-        """Take in a bundle that came from elsewhere: who took it in first told people of it."""
+        """Import a bundle from a remote. No notifications are queued, because the first import has done that."""
         return self.database.retry(self._take, read_bundle(name, data, documents), by_hand=False, within=nothing_else)
 
     def _take(self, state: Derived, *, by_hand: bool, within: Within) -> Added:
+        """Store an evaluated bundle, and index it if it is new or has grown.
+
+        Only a ``manual`` import brings back a pruned invocation.
+        """
         with self.database.reading(snapshot=False) as connection:
             how = self._how(connection, state, by_hand=by_hand)
         if how == "pruned":
@@ -134,10 +142,14 @@ class History(IndexReader):
                 put_state(connection, state)
                 within(connection, state.invocation, state.scenarios, how)
         if how in ("new", "grew"):
-            self.store.add(files)  # a prune may have swept them before the index named them; from now on none does
+            self.store.add(files)  # a prune may have removed them before they were indexed
         return Added(invocation=state.invocation.invocation, how=how, bundle=state.bundle)
 
     def _how(self, connection: Connection, state: Derived, *, by_hand: bool) -> How:
+        """Determine whether a bundle is new, known, pruned, or a later or earlier state of an indexed invocation.
+
+        Raises HistoryProblem if it contradicts the indexed bundle.
+        """
         name = state.invocation.invocation
         known = writing.bundle_of(connection, name)
         if known == state.bundle:
@@ -155,7 +167,10 @@ class History(IndexReader):
         )
 
     def mark(self, run: str, *, counts: bool, reason: str, by: str) -> Mark:
-        """Say that a run does not count, or that it does after all. Raises UsageError for a run that is not known."""
+        """Mark a run as invalid, or as valid again if ``counts`` is true.
+
+        Raises UsageError for an unknown run or an empty reason.
+        """
         if self.invocation_of_run(run) is None:
             if self.invocation(run) is not None:
                 raise UsageError(
@@ -171,16 +186,16 @@ class History(IndexReader):
         return mark
 
     def add_mark(self, name: str, data: bytes) -> bool:
-        """Take in a mark; whether it is new. Raises HistoryProblem for one that was altered."""
+        """Import a mark file, and return whether it is new. Raises HistoryProblem if it was altered."""
         mark = read_mark(name, data)
         self.store.add({name: data})
         with self.database.writing() as connection:
             return writing.put_mark(connection, mark)
 
     def add_deliveries(self, files: Mapping[str, bytes]) -> None:
-        """Take in records of what people were told, all at once: a half of them would make things be sent again.
+        """Import delivery records in one transaction, because a partial import would cause duplicate notifications.
 
-        Raises HistoryProblem for one that was altered.
+        Raises HistoryProblem if a record was altered.
         """
         told = newest(read_delivery(name, data) for name, data in files.items())
         with self.database.writing() as connection:
@@ -190,7 +205,7 @@ class History(IndexReader):
         self.store.add(files)
 
     def write_deliveries(self, keys: Collection[str] | None = None) -> frozenset[str]:
-        """Put what the index knows of deliveries (of these keys, or of all) on the shelf; the names of the files."""
+        """Write the index's delivery records, for these keys or for all, to the file store, and return their file names."""
         files = dict(map(delivery_file, self.deliveries() if keys is None else self.database.retry(self.deliveries_of, keys)))
         there = self.store.names() if files and keys is None else frozenset()
         self.store.add({name: data for name, data in files.items() if name not in there})
@@ -198,8 +213,8 @@ class History(IndexReader):
 
 
 def derive(evidence: Evidence, documents: Documents = no_documents) -> Derived:
-    """Everything that follows from evidence. Raises JournalDamaged, HistoryProblem."""
-    from meshkit_chaos.campaign.results import read_results  # noqa: PLC0415  # who only reads history needs no judge
+    """Evaluate an invocation's evidence and pack it as a bundle. Raises JournalDamaged or HistoryProblem."""
+    from meshkit_chaos.campaign.results import read_results  # noqa: PLC0415  # readers need no evaluator
     from meshkit_chaos.history.deriving import past  # noqa: PLC0415  # as above
 
     with tempfile.TemporaryDirectory(prefix="meshkit-chaos-") as folder:
@@ -214,7 +229,7 @@ def derive(evidence: Evidence, documents: Documents = no_documents) -> Derived:
 
 
 def read_bundle(name: str, data: bytes, documents: Documents = no_documents) -> Derived:
-    """As ``derive``, and the bundle is what its name says. Keeps the bytes as they came."""
+    """Unpack and evaluate a bundle, and check that it matches its name. Raises JournalDamaged or HistoryProblem."""
     evidence = unpack(name, data)
     if LOG not in evidence:
         raise HistoryProblem(
@@ -227,13 +242,13 @@ def read_bundle(name: str, data: bytes, documents: Documents = no_documents) -> 
 
 
 def put_state(connection: Connection, state: Derived) -> None:
-    """Write everything that follows from one state of an invocation into the index."""
+    """Write the invocation, results and document list of an evaluated bundle into the index."""
     documents = {name: (digest(data), len(data)) for name, data in state.documents.items()}
     writing.put(connection, state.invocation, state.scenarios, bundle=state.bundle, documents=documents)
 
 
 def _refuse_impossible(invocation: PastInvocation, scenarios: tuple[PastScenario, ...]) -> None:
-    """Records come from elsewhere: what no run of this program can have, no table should get."""
+    """Raise HistoryProblem for values that this program cannot have produced, because records are untrusted input."""
     for name in (invocation.invocation, *(run.run for one in scenarios for run in one.runs)):
         if not is_ulid(name):
             raise HistoryProblem(f"{name[:80]!r} is not a valid ULID", hint=_FOREIGN)
@@ -250,10 +265,11 @@ def _refuse_impossible(invocation: PastInvocation, scenarios: tuple[PastScenario
 
 _FOREIGN: Final = "these results were not written by meshkit-chaos"
 _LATEST: Final = 253_402_300_800 * 10**9
-"""The year 10000: names of bundles have four digits for it."""
+"""The year 10000, because bundle names have four digits for the year."""
 
 
 def _leaves(value: object) -> Iterator[object]:
+    """Yield every key and scalar value in nested dicts, lists and tuples."""
     if isinstance(value, dict):
         yield from value
         value = list(value.values())
@@ -265,6 +281,7 @@ def _leaves(value: object) -> Iterator[object]:
 
 
 def _refuse_leaks(results: Results) -> None:
+    """Raise HistoryProblem if a secret leaked into a run's journal or samples."""
     for record in results.records:
         for _, leaked in record.of(ev.SecretLeaked) if record is not None else ():
             if leaked.file.partition("/")[0] in ("journal.jsonl", "samples"):
@@ -275,6 +292,7 @@ def _refuse_leaks(results: Results) -> None:
 
 
 def _difference(earlier: Evidence, later: Evidence) -> str:
+    """Name the first changed, missing and added file between two copies of an invocation's evidence."""
     gone = sorted(earlier.keys() - later.keys())
     more = sorted(later.keys() - earlier.keys())
     changed = sorted(name for name in earlier.keys() & later.keys() if earlier[name] != later[name])

@@ -1,4 +1,4 @@
-"""Compare what the index holds about an invocation with a new evaluation of its evidence. Pure.
+"""Comparison of an invocation in the index with a new evaluation of its evidence.
 
 Only facts are compared, never sentences. A difference is either damage, or a result that this version evaluates differently
 than the version that stored it.
@@ -18,14 +18,20 @@ from meshkit_chaos.judge.verdict import InvocationVerdict
 
 @dataclass(frozen=True, slots=True)
 class IndexDifference:
-    """``damage`` is false if the stored result is intact, and only its evaluation has changed."""
+    """A difference between the index and a new evaluation of a bundle.
+
+    ``damage`` is false if the stored result is intact, and only its evaluation has changed.
+    """
 
     message: str
     damage: bool = True
 
 
 def compare(stored: InvocationResults, again: InvocationResults, original: InvocationVerdict | None) -> IndexDifference | None:
-    """Return the difference, or None. ``original`` is the ``verdict.json`` that was stored with the result, if any."""
+    """Return how an indexed invocation differs from its new evaluation, or None if they agree.
+
+    ``original`` is the ``verdict.json`` that was stored with the result, if any.
+    """
     indexed = {one.scenario: _facts(one) for one in stored[1]}
     current = {one.scenario: _facts(_as_far_as_known(one, indexed.get(one.scenario))) for one in again[1]}
     if _recorded_of_invocation(stored[0]) != _recorded_of_invocation(again[0]) or indexed.keys() != current.keys():
@@ -54,7 +60,7 @@ def _change(indexed: PastScenario, current: PastScenario) -> str:
 
 
 def _facts(result: PastScenario) -> PastScenario:
-    """Remove sentences, and the marks that users added later."""
+    """Return a result without its sentences, and without the invalidation marks that users added later."""
     runs = tuple(structs.replace(run, invalidated="", objectives=_without_sentences(run.objectives)) for run in result.runs)
     return structs.replace(result, sentence="", runs=runs)
 
@@ -64,7 +70,7 @@ def _without_sentences(objectives: tuple[PastObjective, ...]) -> tuple[PastObjec
 
 
 def _as_far_as_known(again: PastScenario, indexed: PastScenario | None) -> PastScenario:
-    """Remove the fields that the older version which wrote the index did not have."""
+    """Clear the fields of a new evaluation that the older version which wrote the index did not store."""
     if indexed is None:
         return again
     with_offset = {run.run for run in indexed.runs if run.moment is not None}
@@ -75,11 +81,12 @@ def _as_far_as_known(again: PastScenario, indexed: PastScenario | None) -> PastS
 
 
 def _recorded_of_invocation(invocation: PastInvocation) -> PastInvocation:
+    """Return an invocation with its evaluated fields reset, leaving those that are copied from the evidence."""
     return structs.replace(invocation, verdict="pass", environment="clean", sentence="")
 
 
 def _recorded(result: PastScenario) -> PastScenario:
-    """Keep the fields that are copied from the evidence, and so cannot change with the version."""
+    """Return a result with only the fields that are copied from the evidence, and so cannot change with the version."""
     runs = tuple(
         structs.replace(run, verdict="pass", outcome="completed", environment="clean", plan_digest="", faults=(), objectives=())
         for run in result.runs
@@ -89,17 +96,19 @@ def _recorded(result: PastScenario) -> PastScenario:
 
 
 def _plans(result: PastScenario) -> tuple[str, ...]:
+    """Return a result's settings digest and the plan digest of each of its runs."""
     return (result.context.settings, *(run.plan_digest for run in result.runs))
 
 
 def _is_consistent(invocation: PastInvocation, scenarios: tuple[PastScenario, ...]) -> bool:
-    """Return whether each stored verdict follows from those below it, as it does in the results of every version."""
+    """Return whether the stored verdicts of an invocation, its scenarios and their runs agree with each other."""
     verdicts = {one.verdict for one in scenarios}
     follows = verdicts == {"pass"} if invocation.verdict == "pass" else verdicts != {"pass"}
     return follows and all(map(_scenario_is_consistent, scenarios))
 
 
 def _scenario_is_consistent(result: PastScenario) -> bool:
+    """Return whether a scenario's verdict follows from the verdicts of its runs."""
     verdicts = {run.verdict for run in result.runs}
     unsupported = result.verdict in {"pass", "fail"} and result.verdict not in verdicts
     hides_failure = result.verdict == "pass" and "fail" in verdicts and not result.flaky
@@ -107,12 +116,14 @@ def _scenario_is_consistent(result: PastScenario) -> bool:
 
 
 def _run_is_consistent(run: PastRun) -> bool:
+    """Return whether a run's time intervals are valid, and a pass is supported by its objectives."""
     reversed_interval = any(one.lo is not None and one.hi is not None and one.hi < one.lo for one in run.objectives)
     missed = any(one.verdict != "pass" and not one.informational for one in run.objectives)
     return not reversed_interval and not (run.verdict == "pass" and missed)
 
 
 def _matches(invocation: PastInvocation, scenarios: tuple[PastScenario, ...], original: InvocationVerdict) -> bool:
+    """Return whether the indexed verdicts and objectives equal those in the stored ``verdict.json``."""
     runs = {run.run: (run.verdict, _without_sentences(past_objectives(run))) for run in original.runs}
     return (
         invocation.verdict == original.verdict

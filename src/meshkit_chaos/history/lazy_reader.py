@@ -1,7 +1,7 @@
-"""History for one decision, which is made while everybody else waits for the outbox.
+"""A history reader that loads runs lazily, for deciding on notifications while the outbox is locked.
 
-A decision looks at the verdicts of many earlier results, but at their runs only when it writes a message. So runs are read when
-the first of them is looked at, and each once. Results from here are good until the transaction ends.
+That decision reads the verdicts of many earlier results, but needs their runs only to write a message. So runs are loaded on
+first access, and only once. The results are valid until the transaction ends.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from meshkit_chaos.history.rows import Row, scenario_of
 
 
 class LazyReader(IndexReader):
-    """Reads inside a transaction that the caller holds."""
+    """A history reader inside the caller's transaction, which loads the runs of results on first access."""
 
     def __init__(self, connection: Connection) -> None:
         super().__init__(Underway(connection))
@@ -33,6 +33,7 @@ class LazyReader(IndexReader):
         return tuple(map(self._result, asked(self._connection, ask)))
 
     def _result(self, row: Row) -> PastScenario:
+        """Return the cached result for a row, with runs that load on first access."""
         result = row["result"]
         if result not in self._results:
             self._unread[result] = row
@@ -40,6 +41,7 @@ class LazyReader(IndexReader):
         return self._results[result]
 
     def _runs_of(self, result: int) -> tuple[PastRun, ...]:
+        """Return the runs of a result, loading those of all pending results in one batch."""
         if result in self._unread:
             read = whole(self._connection, list(self._unread.values()))
             self._runs.update(zip(self._unread, (one.runs for one in read), strict=True))
@@ -48,7 +50,7 @@ class LazyReader(IndexReader):
 
 
 class _LazyRuns(Sequence[PastRun]):
-    """Stands in for the tuple that ``read`` gives."""
+    """A sequence of runs that calls ``read`` for its content when it is accessed."""
 
     def __init__(self, read: Callable[[], tuple[PastRun, ...]]) -> None:
         self._read = read

@@ -1,8 +1,8 @@
-"""Leases on shared environments, in the database: one holder at a time, for a bounded time, by the database's clock.
+"""Leases on shared environments, stored in the database: one holder at a time, for a limited time by its clock.
 
-Every lease that is given has a higher fencing token than all before it, also after a release, so whoever guards a resource
-can tell a holder that was thought dead from the one that came after it. Nothing here waits for a holder; whoever is refused
-is told who holds it and for how long.
+Each lease has a higher fencing token than all before it, even after a release, so that a resource can distinguish a holder that
+was presumed dead from its successor. Nothing here waits for a holder. A caller that is rejected can look up who holds the
+lease, and for how long.
 """
 
 from __future__ import annotations
@@ -20,14 +20,14 @@ from meshkit_chaos.history.outage import Given, Value
 from meshkit_chaos.slo import Duration
 
 DIRTY: Final = "dirty: "
-"""How the holder of a lease begins whose environment was left broken: nobody has it until somebody recovered."""
+"""The holder prefix for an environment that was left dirty. Only a recovery can acquire such a lease."""
 RUN: Final = "run "
-"""How the holder begins that must not just vanish: a lease of his that ended by itself was never given back."""
+"""The holder prefix for a run. If such a lease expires, the run crashed without releasing it."""
 _UNTIL_RECOVERED_NS: Final = 10 * 365 * 86400 * 10**9
 
 
 class Lease(Struct, frozen=True, kw_only=True):
-    """``token``: the fencing token. ``left``: ns until it ends, as of the answer."""
+    """A held lease on an environment. ``token`` is the fencing token, and ``left`` the remaining ns when it was read."""
 
     name: str
     holder: str
@@ -36,16 +36,17 @@ class Lease(Struct, frozen=True, kw_only=True):
 
 
 def _retried(method: Callable[Concatenate[Leases, Given], Value]) -> Callable[Concatenate[Leases, Given], Value]:
-    """Wait for a database that is away: a lease that is not given back closes its environment for everybody."""
+    """Decorate a lease method to retry while the database is unavailable, because an unreleased lease blocks everyone."""
 
     def retried(leases: Leases, /, *args: Given.args, **kwargs: Given.kwargs) -> Value:
+        """Call the wrapped method, retrying while the database is unavailable."""
         return leases.retry(method, leases, *args, **kwargs)
 
     return retried
 
 
 class Leases:
-    """The leases of one database."""
+    """The environment leases in one history database."""
 
     def __init__(self, database: Database) -> None:
         self._database = database
@@ -53,7 +54,10 @@ class Leases:
 
     @_retried
     def take(self, name: str, *, holder: str, lasting: Duration, recovers: bool = False) -> Lease | None:
-        """Take it if nobody holds it; None if somebody does (see ``look``). ``recovers``: a dirty one may be had, too."""
+        """Acquire a lease, or return None if it is held (see ``find``).
+
+        With ``recovers``, the lease of a dirty environment can be acquired too.
+        """
         with self._database.writing() as connection:
             writing.lock(connection, f"lease {name}")
             now = database_ns(connection)
@@ -69,7 +73,7 @@ class Leases:
             return Lease(name=name, holder=holder, token=token, left=lasting.ns)
 
     def renew(self, name: str, *, token: int, lasting: Duration) -> Lease | None:
-        """Hold it longer, counted from now; None where it was lost: it ended, or somebody else has it."""
+        """Extend a lease to ``lasting`` from now. Returns None if it has expired or has another holder."""
         with self._database.writing() as connection:
             writing.lock(connection, f"lease {name}")
             now = database_ns(connection)
@@ -81,7 +85,7 @@ class Leases:
 
     @_retried
     def release(self, name: str, *, token: int) -> bool:
-        """Give it back; whether it was still held. The token stays used."""
+        """Release a lease, and return whether it was still held. Its token is never reused."""
         with self._database.writing() as connection:
             writing.lock(connection, f"lease {name}")
             if connection.execute(_held(name, token, database_ns(connection))).first() is None:
@@ -91,7 +95,7 @@ class Leases:
 
     @_retried
     def mark(self, name: str, *, token: int, why: str) -> bool:
-        """Instead of giving it back, say that its environment is broken; whether it was still held."""
+        """Mark a lease's environment as dirty instead of releasing it, and return whether the lease was still held."""
         with self._database.writing() as connection:
             writing.lock(connection, f"lease {name}")
             now = database_ns(connection)
@@ -103,14 +107,14 @@ class Leases:
 
     @_retried
     def never_given_back(self, name: str) -> str:
-        """The run that had it last, where it ended by itself and nobody gave it back; empty otherwise."""
+        """Return the run whose lease expired without being released, or an empty string."""
         with self._database.reading() as connection:
             row = connection.execute(sa.select(t.leases).where(t.leases.c.name == name)).first()
             lost = row is not None and row.holder.startswith(RUN) and row.until <= database_ns(connection)
             return str(row.holder) if row is not None and lost else ""
 
     def left_broken(self, name: str) -> str:
-        """What is known to be broken of its environment; empty where nothing is."""
+        """Return why a lease's environment is known to be dirty, or an empty string."""
         if lost := self.never_given_back(name):
             return f"{lost} crashed and never released it"
         held = self.look(name)
@@ -118,7 +122,7 @@ class Leases:
 
     @_retried
     def held(self) -> tuple[Lease, ...]:
-        """Every lease that is held now."""
+        """Return every lease that is currently held."""
         with self._database.reading() as connection:
             now = database_ns(connection)
             query = sa.select(t.leases).where(t.leases.c.holder != "", t.leases.c.until > now).order_by(t.leases.c.name)
@@ -128,11 +132,12 @@ class Leases:
             )
 
     def look(self, name: str) -> Lease | None:
-        """Who holds it now, if anybody does."""
+        """Return the lease with this name if it is currently held, or else None."""
         return next((lease for lease in self.held() if lease.name == name), None)
 
 
 def _held(name: str, token: int, now: int) -> sa.Select[tuple[str]]:
+    """Build the query for the holder of a lease that is still held with this token."""
     return sa.select(t.leases.c.holder).where(
         t.leases.c.name == name, t.leases.c.token == token, t.leases.c.holder != "", t.leases.c.until > now
     )

@@ -1,7 +1,7 @@
-"""Whether a pooled connection to PostgreSQL still works, checked before each use.
+"""A cheap check that a pooled PostgreSQL connection still works, made before each use.
 
-SQLAlchemy's own check asks the server every time, which doubles the cost of a single query. A connection that answered a moment
-ago is only asked if something has arrived on it since: a server that ends a connection says so, or closes the socket.
+SQLAlchemy's own check pings the server every time, which doubles the cost of a single query. Here, a recently used connection
+is only pinged if data has arrived on it since, because a server that ends a connection sends a message or closes the socket.
 """
 
 from __future__ import annotations
@@ -21,15 +21,17 @@ _USED: Final = "meshkit_chaos_used"
 
 
 def replace_dead_connections(engine: Engine, clock: Clock) -> None:
-    """From now on the engine's pool connects anew where it would hand out a connection that is dead."""
+    """Make the engine's pool reconnect instead of handing out a dead connection."""
 
     @event.listens_for(engine, "connect")
     @event.listens_for(engine, "checkin")
     def used(_: object, entry: ConnectionPoolEntry) -> None:
+        """Record when a pooled connection was last used."""
         entry.info[_USED] = clock.monotonic_ns()
 
     @event.listens_for(engine, "checkout")
     def check(connection: Any, entry: ConnectionPoolEntry, _: object) -> None:
+        """Ping a connection that was idle or has unread input, and invalidate the pool if it is dead."""
         try:
             if clock.monotonic_ns() - entry.info[_USED] > TRUSTED_NS or _has_input(connection.fileno()):
                 engine.dialect.do_ping(connection)
@@ -38,6 +40,7 @@ def replace_dead_connections(engine: Engine, clock: Clock) -> None:
 
 
 def _has_input(socket: int) -> bool:
+    """Return whether a socket has data to read, without blocking."""
     poll = select.poll()
     poll.register(socket, select.POLLIN)
     return bool(poll.poll(0))

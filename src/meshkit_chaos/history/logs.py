@@ -1,9 +1,9 @@
-"""What members said, kept beside a bundle: ``logs/2026/11/<invocation>-<digest>.tar.gz`` beside ``runs/2026/11/…``.
+"""Archives of member logs, stored next to each bundle as ``logs/2026/11/<invocation>-<digest>.tar.gz``.
 
-No verdict reads logs, so they are no evidence: a file of their own that may go long before the evidence does, and whose want is
-never a problem. Only what a journal says was collected (and so had its secrets taken out) is taken, and of that the end:
-so many bytes a file, a run and an invocation; how much was left out, and why, is kept with them. A run into whose record a
-secret leaked keeps none. What comes from elsewhere is refused, as HistoryProblem, where ``pack_logs`` cannot have written it.
+No verdict depends on logs, so they are a separate file that can be pruned long before the evidence, and a missing archive is
+never a problem. Only logs that a journal lists as collected, and so as redacted, are archived. Only their ends are kept, within
+size limits per file, run and invocation, together with how much was left out and why. A run that leaked a secret keeps no logs.
+Reading raises HistoryProblem for an archive that ``pack_logs`` cannot have written.
 """
 
 from __future__ import annotations
@@ -32,11 +32,11 @@ from meshkit_chaos.slo.codec import decode, encode
 OF_FILE: Final = 512 * 1024
 OF_RUN: Final = 2 * 2**20
 OF_INVOCATION: Final = 32 * 2**20
-"""Bytes that are kept, before they are compressed; logs become about a tenth."""
+"""The limits apply before compression, which shrinks logs to about a tenth."""
 _ABOUT: Final = "about.json"
 _PART: Final = r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}"
 _NAME: Final = re.compile(rf"runs/[a-z0-9][a-z0-9-]{{0,63}}/[0-9]{{3,6}}/logs/{_PART}(?:/{_PART}){{1,3}}")
-_LONGEST: Final = 190  # bytes of a name that fits into a tar's header wherever its parts end
+_LONGEST: Final = 190  # always fits in a tar header
 _LEAK: Final = (b"", "a secret leaked into the results of this run")
 _COLLECTED: Final = b'"kind":"log.collected"'
 _UNREADABLE: Final = (msgspec.MsgspecError, UnicodeDecodeError, RecursionError)
@@ -44,9 +44,11 @@ _LEAKED: Final = b'"kind":"secret.leaked"'
 
 
 class KeptFile(Struct, frozen=True, kw_only=True):
-    """``name``: inside the results folder. ``bytes``: what the run collected; ``kept``: so many of its last bytes are here.
+    """The manifest entry of one member log file.
 
-    ``truncated``: the member wrote more than the run collected. ``why``: it is not here at all, and why.
+    ``name``: its path in the results directory. ``bytes``: the size that the run collected. ``kept``: how many of its last
+    bytes are archived. ``truncated``: the member wrote more than the run collected. ``why``: the reason if it is not archived
+    at all.
     """
 
     name: str
@@ -58,7 +60,7 @@ class KeptFile(Struct, frozen=True, kw_only=True):
 
 
 class About(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """What the logs of an invocation are, and what of them is not here."""
+    """The table of contents of a log archive, including the files that were left out."""
 
     version: int
     files: tuple[KeptFile, ...]
@@ -66,13 +68,15 @@ class About(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Logs:
-    """``data``: the end of each file that is kept, by its name."""
+    """The member logs of one invocation. ``data`` holds the end of each archived file, by name."""
 
     files: tuple[KeptFile, ...]
     data: Mapping[str, bytes]
 
 
 class _Told(Struct, frozen=True, kw_only=True):
+    """The fields of a journal's ``log.collected`` event."""
+
     member: str
     path: str
     bytes: int
@@ -80,21 +84,26 @@ class _Told(Struct, frozen=True, kw_only=True):
 
 
 class _Line(Struct, frozen=True, kw_only=True):
+    """A journal line that contains a ``log.collected`` event."""
+
     event: _Told
 
 
 def logs_name(bundle: str) -> str:
-    """Where the logs of a bundle are."""
+    """Return the file name of the log archive that belongs to a bundle."""
     return "logs/" + bundle.removeprefix("runs/")
 
 
 def bundle_of_logs(name: str) -> BundleName | None:
-    """The bundle that logs belong to; None where it is not the name of logs."""
+    """Return the parsed name of the bundle that a log archive belongs to, or None if this is no archive's name."""
     return parse_name("runs/" + name.removeprefix("logs/")) if name.startswith("logs/") else None
 
 
 def collect_logs(out: Path, evidence: Evidence) -> Logs:
-    """The logs in a results folder that its journals tell of. Follows no link; what cannot be read is said."""
+    """Read the member logs that the journals in a results directory list.
+
+    Links are not followed. An unreadable file is listed with the reason.
+    """
     told = {inside: one for name, data in sorted(evidence.items()) for inside, one in _told(name, data)}
     runs = sorted({name.partition("/logs/")[0] for name in told})
     of_run = min(OF_RUN, OF_INVOCATION // max(len(runs), 1))
@@ -116,7 +125,7 @@ def _file(name: str, told: _Told, *, kept: int, why: str) -> KeptFile:
 
 
 def _told(name: str, data: bytes) -> Iterator[tuple[str, _Told]]:
-    """What a journal says was collected; what was collected last counts."""
+    """Yield the path and event of each log that a journal lists as collected. Other files yield nothing."""
     if not name.endswith(f"/{JOURNAL}"):
         return
     for line in data.splitlines():
@@ -125,12 +134,12 @@ def _told(name: str, data: bytes) -> Iterator[tuple[str, _Told]]:
         try:
             one = decode(line, _Line).event
         except _UNREADABLE:
-            continue  # the record's reader tells of damage
+            continue  # the journal reader reports damage
         yield f"{name.removesuffix(f'/{JOURNAL}')}/logs/{one.path.removeprefix('logs/')}", one
 
 
 def _read(out: Path, name: str, *, told: _Told, most: int) -> tuple[bytes, str]:
-    """The last bytes of a file, from the start of a line on; or nothing, and why."""
+    """Return the end of a log file from the start of a line, or no bytes and the reason why it cannot be read."""
     if not _is_log(name) or not 0 <= told.bytes < 2**53:
         return b"", "its name is invalid or it is too large"
     path = out / name
@@ -150,13 +159,13 @@ def _read(out: Path, name: str, *, told: _Told, most: int) -> tuple[bytes, str]:
 
 
 def pack_logs(bundle: str, logs: Logs) -> tuple[str, bytes]:
-    """The name and the bytes of the logs beside a bundle. Raises HistoryProblem."""
+    """Pack the logs that belong to a bundle, and return the archive's name and bytes. Raises HistoryProblem."""
     files = {_ABOUT: encode(About(version=1, files=logs.files)), **logs.data}
     return logs_name(bundle), gzip.compress(tar_of(files), compresslevel=6, mtime=0)
 
 
 def unpack_logs(name: str, data: bytes) -> Logs:
-    """Raises HistoryProblem where they are not what ``pack_logs`` writes."""
+    """Unpack a log archive. Raises HistoryProblem if ``pack_logs`` cannot have written it."""
     if bundle_of_logs(name) is None:
         raise HistoryProblem(
             f"{name[:200]!r} is not the name of a log archive", hint="for example, logs/2026/11/<ULID>-<digest>.tar.gz"
@@ -188,7 +197,7 @@ def _is_log(name: str) -> bool:
 
 
 def logs_of(database: Database, shelf: FileStore, invocation: str) -> tuple[str, bytes] | None:
-    """The name and the bytes of an invocation's logs, unread; None where none are kept."""
+    """Return the name and packed bytes of an invocation's log archive, or None if there is none."""
     with database.reading() as connection:
         bundle = bundle_of(connection, invocation)
     if bundle is None:
@@ -202,6 +211,6 @@ def logs_of(database: Database, shelf: FileStore, invocation: str) -> tuple[str,
 
 
 def read_logs(database: Database, shelf: FileStore, invocation: str) -> Logs | None:
-    """What members said; None where nothing is kept. Raises HistoryProblem for altered logs."""
+    """Return an invocation's member logs, or None if none are stored. Raises HistoryProblem if they were altered."""
     found = logs_of(database, shelf, invocation)
     return unpack_logs(*found) if found is not None else None

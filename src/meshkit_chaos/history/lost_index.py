@@ -1,4 +1,4 @@
-"""A history folder that lost its index is not begun anew: the new index would know of no earlier failure."""
+"""The check for a history directory that lost its index. A new, empty index would hide all earlier failures."""
 
 from __future__ import annotations
 
@@ -10,9 +10,9 @@ from meshkit_chaos.history.places import ARTIFACTS, INDEX
 
 
 def refuse_lost_index(folder: Path) -> None:
-    """Raises HistoryProblem where evidence lies in a folder without an index."""
-    with contextlib.suppress(OSError):  # opening it tells what else is wrong
-        # In this order: whoever begins a history at this moment makes the index first.
+    """Raise HistoryProblem if a history directory has evidence bundles but no index."""
+    with contextlib.suppress(OSError):  # opening the history reports other errors
+        # Check in this order, because a process that is creating a history writes the index first.
         if any((folder / ARTIFACTS).glob("runs/*/*/*.tar.gz")) and not (folder / INDEX).exists():
             raise HistoryProblem(
                 f"the history in {folder} has lost its index, {INDEX}",

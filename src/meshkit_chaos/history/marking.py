@@ -1,7 +1,7 @@
-"""Marks: what people say of a run afterwards: it does not count, because …, or it does after all. The newest one holds.
+"""Marks: records in which a user declares a run invalid, or valid again. The newest mark of a run wins.
 
-A mark is a small file beside the bundles (``marks/2026/11/<ulid>-<digest>.json``), so it travels with them and survives the
-index. Reading refuses, as HistoryProblem, one whose bytes are not those that its name says.
+A mark is a small file next to the bundles (``marks/2026/11/<ulid>-<digest>.json``), so it is pushed and pulled with them and
+survives the loss of the index. Reading raises HistoryProblem for a mark that does not match its name.
 """
 
 from __future__ import annotations
@@ -22,7 +22,10 @@ _LARGEST: Final = 64 * 2**10
 
 
 class Mark(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """``mark`` is its own ULID. ``counts``: whether the run counts from now on."""
+    """A user's declaration that a run is invalid, or valid again.
+
+    ``mark`` is its own ULID. ``counts``: whether the run counts from now on.
+    """
 
     mark: str
     run: str
@@ -33,24 +36,25 @@ class Mark(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
 
 
 def is_mark(name: str) -> bool:
+    """Return whether a file name is that of an invalidation mark."""
     return _NAME.fullmatch(name) is not None
 
 
 def mark_named(name: str) -> str | None:
-    """The ULID in the name of a mark's file; None where it is no such name."""
+    """Return the ULID in a mark's file name, or None if it is not such a name."""
     found = _NAME.fullmatch(name)
     return found[1] if found else None
 
 
 def mark_file(mark: Mark) -> tuple[str, bytes]:
-    """Its name and its bytes."""
+    """Return the file name and bytes of an invalidation mark."""
     data = encode(mark)
     year, month = iso(mark.at)[:7].split("-")
     return f"marks/{year}/{month}/{mark.mark}-{digest(data)[:16]}.json", data
 
 
 def read_mark(name: str, data: bytes) -> Mark:
-    """Raises HistoryProblem."""
+    """Decode and validate an invalidation mark file. Raises HistoryProblem."""
     found = _NAME.fullmatch(name)
     if found is None or len(data) > _LARGEST or digest(data)[:16] != found[2]:
         raise HistoryProblem(

@@ -1,4 +1,4 @@
-"""A history in memory: the public fake for tests and planted evidence, and a view of any history as it was at an instant."""
+"""An in-memory history for tests and the gate's self-test, and a view of any history as it was at an earlier time."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ from meshkit_chaos.history.cells import cell_of
 from meshkit_chaos.history.model import Ask, Built, Cell, HistoryReader, PastInvocation, PastScenario
 
 _Numbered = tuple[int, str, int, PastScenario]
-"""A result behind what it is ordered by: its instant, its invocation, its place there."""
+"""A result preceded by its sort key: its time, its invocation and its position."""
 
 
 class MemoryHistory:
-    """Holds what it is given; answers as any history does. What was given later of the same invocation × scenario replaces."""
+    """An in-memory history reader. A later result for the same invocation and scenario replaces the earlier one."""
 
     def __init__(
         self,
@@ -33,13 +33,14 @@ class MemoryHistory:
         self._keep(scenarios)
 
     def add(self, invocation: PastInvocation, scenarios: Iterable[PastScenario]) -> None:
-        """Take in one invocation with its results."""
+        """Add one invocation with its results."""
         self._invocations[invocation.invocation] = invocation
         self._keep(scenarios)
 
     def _keep(self, scenarios: Iterable[PastScenario]) -> None:
+        """Store results, and insert them into the sorted indexes by subject label and scenario."""
         new = {(one.invocation, one.scenario): one for one in scenarios}
-        if any(key in self._scenarios for key in new):  # seldom: all are sorted in again
+        if any(key in self._scenarios for key in new):  # rare: rebuild all indexes
             new, self._scenarios, self._lines = self._scenarios | new, {}, {}
         for key, one in new.items():
             self._scenarios[key] = one
@@ -48,7 +49,7 @@ class MemoryHistory:
                 insort(self._lines.setdefault(pair, {}).setdefault(one.scenario, []), numbered)
 
     def results(self, ask: Ask) -> tuple[PastScenario, ...]:
-        """Newest first; of equal instants, the one with the larger invocation (a ULID) counts as newer."""
+        """Return the matching results, newest first. For equal times, the larger invocation id (a ULID) is newer."""
         lines = min((self._lines.get(pair, {}) for pair in ask.subject.items() or [None]), key=len)
         others = structs.replace(ask, scenarios=())
         found: list[_Numbered] = []
@@ -114,7 +115,7 @@ class MemoryHistory:
 
 
 def newest_of_each(results: Iterable[PastScenario], count: int | None) -> tuple[PastScenario, ...]:
-    """At most so many of each scenario, newest first; those of one invocation stay in their order."""
+    """Return at most ``count`` results per scenario, newest first. Results of one invocation keep their order."""
     found = sorted(results, key=lambda one: (one.at, one.invocation), reverse=True)
     if count is None:
         return tuple(found)
@@ -127,7 +128,7 @@ def newest_of_each(results: Iterable[PastScenario], count: int | None) -> tuple[
 
 
 def asked(one: PastScenario, ask: Ask) -> bool:
-    """Whether a result meets every condition of a question, but for how many are wanted."""
+    """Return whether a result meets every condition of a query, apart from its limit on the number of results."""
     return (
         (not ask.scenarios or one.scenario in ask.scenarios)
         and (not ask.environment_class or one.environment_class == ask.environment_class)
@@ -141,7 +142,7 @@ def asked(one: PastScenario, ask: Ask) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class AsOf:
-    """Another history as it was just before an instant: what came later is not there. For replaying decisions."""
+    """A view of a history as it was just before a given time, for replaying decisions."""
 
     reader: HistoryReader
     before: int

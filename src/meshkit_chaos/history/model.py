@@ -1,8 +1,8 @@
-"""What history knows of earlier runs, as frozen values, and the questions that may be asked of it.
+"""The frozen values that describe past invocations, results and runs, and the interfaces for querying them.
 
-Values only: the gate, the dashboard and the messages read these and no table. Instants are wall-clock nanoseconds since the
-epoch, durations nanoseconds. What holds only texts and numbers is not looked at by the garbage collector (``gc=False``): a
-server keeps ten thousands of them, and each look would be a pause.
+The gate, the dashboard and the notifications read these values, never the tables. Times are nanoseconds since the epoch, and
+durations are nanoseconds. Structs with only strings and numbers are hidden from the garbage collector (``gc=False``), because a
+server holds tens of thousands of them and each scan would be a pause.
 """
 
 from __future__ import annotations
@@ -22,10 +22,11 @@ DEFAULT_FILE: Final = "chaos-scenarios.yaml"
 
 
 class PastObjective(Struct, frozen=True, kw_only=True, gc=False):
-    """One objective of one run. ``verdict`` counts the run's broken assumptions, outcome and environment in.
+    """The outcome of one objective in one stored run.
 
-    ``lo``, ``hi``: the time as an interval; ``hi`` None with ``lo`` given: right-censored, "more than lo"; ``lo`` None: no time
-    was measured. ``limit`` and ``resolution`` go with it.
+    ``verdict`` takes the run's broken assumptions, outcome and environment into account. ``lo`` and ``hi`` are the measured
+    time as an interval, with its ``limit`` and ``resolution``. If only ``hi`` is None, the time is right-censored: more than
+    ``lo``. If ``lo`` is None, no time was measured.
     """
 
     name: str
@@ -40,12 +41,12 @@ class PastObjective(Struct, frozen=True, kw_only=True, gc=False):
 
 
 class PastRun(Struct, frozen=True, kw_only=True):
-    """One execution of one scenario. ``journal_digest`` is the check that ``run`` (a ULID) still means the same bytes.
+    """One stored execution of one scenario.
 
-    ``binaries``: SHA-256 by member, as read at deploy; ``executables``: what was found out about those that the environment
-    describes, each once, by name. ``faults``: the kinds that were seen to bite. ``invalidated``: why people said that it does
-    not count; empty if it does. ``moment``, ``spread``: when it struck, in a window of which length (ns); None: right after the
-    baseline, or not known.
+    ``journal_digest`` verifies that the ULID ``run`` still refers to the same bytes. ``binaries``: the SHA-256 by member, as
+    read at deployment. ``executables``: facts about the binaries that the environment declares, each once, by name. ``faults``:
+    the kinds that took effect. ``invalidated``: the reason if a user marked the run as invalid. ``moment`` and ``spread``: the
+    injection offset and window in ns; None if the injection came right after the baseline, or is unknown.
     """
 
     run: str
@@ -70,16 +71,16 @@ class PastRun(Struct, frozen=True, kw_only=True):
 
     @property
     def simulated(self) -> bool:
-        """Whether no real member ran, as the digests of its binaries tell."""
+        """Whether the run's members were simulated, according to the digests of its binaries."""
         return simulated(self.binaries)
 
 
 class RunContext(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """How a scenario was started. Everything is empty if an earlier version indexed the result.
+    """The options with which a scenario was started. All fields are empty if an earlier version indexed the result.
 
-    ``options``: those options of ``run`` that a repetition needs. ``built_from``: the environment file, if the run used a
-    native build of it. ``settings``: a digest of the plan without the binaries under test. ``ci_run``: the CI run's address.
-    ``shard``: the value of ``--shard``.
+    ``options``: the options of ``run`` that a repetition needs. ``built_from``: the environment file, if the run used a native
+    build of it. ``settings``: a digest of the plan without the binaries under test. ``ci_run``: the CI run's URL. ``shard``:
+    the value of ``--shard``.
     """
 
     options: tuple[str, ...] = ()
@@ -90,6 +91,7 @@ class RunContext(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     @property
     def file(self) -> str:
+        """The scenario file: the value of ``--file``, or the default name."""
         return self.options[1] if self.options[:1] == ("--file",) else DEFAULT_FILE
 
     @property
@@ -98,33 +100,37 @@ class RunContext(Struct, frozen=True, kw_only=True, omit_defaults=True):
         return dict(pairwise(self.options)).get("--env", "").removeprefix("./")
 
     def without_values(self) -> RunContext:
-        """For another build. A variable may name the binary under test, so the user must fill in its value."""
+        """Return the context with each ``--var`` value replaced by a placeholder, for use with another build.
+
+        A variable may name the binary under test, so the user must fill in its value.
+        """
         pairs = zip(("", *self.options), self.options, strict=False)
         options = (f"{word.partition('=')[0]}=…" if before == "--var" else word for before, word in pairs)
         return structs.replace(self, options=tuple(options))
 
     def without_environment(self) -> RunContext:
+        """Return the context without its ``--env`` option."""
         pairs = zip(("", *self.options), self.options, strict=False)
         return structs.replace(self, options=tuple(word for before, word in pairs if "--env" not in (before, word)))
 
     def with_paths(self, moved: dict[str, str]) -> RunContext:
-        """The same after the environment files in ``moved`` got new paths."""
+        """Return the context with its environment file paths replaced according to ``moved``."""
         pairs = zip(("", *self.options), self.options, strict=False)
         options = tuple(moved.get(word.removeprefix("./"), word) if before == "--env" else word for before, word in pairs)
         return structs.replace(self, options=options, built_from=moved.get(self.built_from, self.built_from))
 
     def with_file(self, file: str) -> RunContext:
-        """The same with another scenario file. ``--file`` always comes first."""
+        """Return the context with another scenario file. ``--file`` always comes first."""
         rest = self.options[2:] if self.options[:1] == ("--file",) else self.options
         return structs.replace(self, options=rest if file == DEFAULT_FILE else ("--file", file, *rest))
 
 
 class PastScenario(Struct, frozen=True, kw_only=True):
-    """One scenario in one invocation, as its repeat plan joined its runs: the unit that a gate asks for.
+    """The stored result of one scenario in one invocation, combined from its runs. Gate requirements apply to these.
 
-    ``runs`` empty: it was announced and left no result, or was refused (``sentence`` says which). ``flaky``: a pass that
-    contains failures. ``environment_class`` is empty where no run tells it. ``was``: the id that the scenario had before it was
-    renamed, under which its earlier results are; empty where it never was.
+    ``runs`` is empty if the scenario was announced but left no result, or was rejected; ``sentence`` explains which. ``flaky``:
+    a pass that contains failures. ``environment_class`` is empty if no run recorded one. ``was``: the id that the scenario had
+    before a rename, under which its earlier results are stored; otherwise empty.
     """
 
     invocation: str
@@ -148,26 +154,26 @@ class PastScenario(Struct, frozen=True, kw_only=True):
 
     @property
     def counts(self) -> bool:
-        """Whether no run of it was marked invalid by people."""
+        """Whether the result counts as evidence, because none of its runs was marked as invalid."""
         return not any(run.invalidated for run in self.runs)
 
     @property
     def simulated(self) -> bool:
-        """Whether a run of it was simulated: then it says nothing of a build."""
+        """Whether any run was simulated, which makes the result no evidence about a real build."""
         return any(run.simulated for run in self.runs)
 
     @property
     def watched(self) -> bool:
-        """Whether nothing was done to the mesh: no fault bit, and no time was measured, which counts from a fault.
+        """Whether the runs only observed the system: no fault took effect, and no time since a fault was measured.
 
-        The oldest results don't tell their faults; the times that they measured do.
+        The oldest results do not list their faults, but a measured time shows that they had one.
         """
         timed = any(objective.lo is not None for run in self.runs for objective in run.objectives)
         return bool(self.runs) and not timed and not any(run.faults for run in self.runs)
 
 
 class PastInvocation(Struct, frozen=True, kw_only=True):
-    """One ``meshkit-chaos run``: when, of what, and which scenarios it announced."""
+    """One stored ``meshkit-chaos run`` command: its time, its build, its verdict and the scenarios that it announced."""
 
     invocation: str
     at: int
@@ -181,7 +187,7 @@ class PastInvocation(Struct, frozen=True, kw_only=True):
 
 
 class Outline(Struct, frozen=True, kw_only=True):
-    """A result as retention looks at it: which scenario where, and whether it was good and counts."""
+    """The few fields of a result that the retention rules need."""
 
     invocation: str
     scenario: str
@@ -191,12 +197,12 @@ class Outline(Struct, frozen=True, kw_only=True):
 
 
 class Cell(Struct, frozen=True, kw_only=True, gc=False):
-    """One result as a table of many shows it. ``counts``: no run of it was marked invalid by people.
+    """A summary of one result, as one cell of an overview table.
 
-    ``lo``, ``hi``, ``limit``: of the objective ``slowest``: among the judged ones with the result's own verdict in runs with
-    that verdict, the one whose time was nearest to its limit or furthest over it; ``hi`` None with ``lo`` given: "more than
-    lo". ``runs``: how many there were. ``simulated``: on no real mesh. ``window``: the widest in which one struck, in ns.
-    ``watched``: nothing was done to the mesh.
+    ``counts``: no run was marked as invalid. ``slowest``: the objective whose time was closest to its limit, or furthest over
+    it, among the evaluated objectives and runs that share the result's verdict. ``lo``, ``hi`` and ``limit`` belong to that
+    objective; if only ``hi`` is None, the time is more than ``lo``. ``runs``: the number of runs. ``simulated``: the system was
+    simulated. ``window``: the widest injection window, in ns. ``watched``: no fault took effect.
     """
 
     invocation: str
@@ -218,7 +224,7 @@ class Cell(Struct, frozen=True, kw_only=True, gc=False):
 
 
 class Built(Struct, frozen=True, kw_only=True):
-    """One executable as one invocation deployed it. ``kind``: what its bytes show it to be."""
+    """One executable that one invocation deployed. ``kind`` is the class of binary, detected from its bytes."""
 
     invocation: str
     at: int
@@ -230,10 +236,10 @@ class Built(Struct, frozen=True, kw_only=True):
 
 
 class Recorded(Struct, frozen=True, kw_only=True):
-    """Scenarios as an invocation ran them, by id, and where; ``file``: the document as the command line named it.
+    """The scenarios and environments, by scenario id, as one invocation ran them.
 
-    ``whole``: it was to run every scenario of the document, so those that it did not announce were not in there.
-    ``default_environment``: it ran without ``--env``, in the environment that the document named.
+    ``file``: the scenario file as named on the command line. ``whole``: the invocation selected every scenario, so the file had
+    no others. ``default_environment``: it ran without ``--env``, in the environment that the file named.
     """
 
     file: str
@@ -244,10 +250,11 @@ class Recorded(Struct, frozen=True, kw_only=True):
 
 
 class Ask(Struct, frozen=True, kw_only=True):
-    """Which scenario results: all conditions hold at once; an empty or None one does not narrow.
+    """A filter for scenario results. All conditions must hold, and an empty or None condition matches everything.
 
-    ``subject``: these pairs stand in the result's subject. ``since`` inclusive, ``before`` exclusive, by ``at``. ``newest``: at
-    most so many of each scenario, the newest. Results that people invalidated are left out unless ``invalidated``.
+    ``subject``: labels that the result's subject must have. ``since`` (inclusive) and ``before`` (exclusive) limit ``at``.
+    ``newest``: the maximum number of newest results per scenario. Results that were marked as invalid are left out unless
+    ``invalidated`` is set.
     """
 
     scenarios: tuple[str, ...] = ()
@@ -265,52 +272,52 @@ InvocationResults = tuple[PastInvocation, tuple[PastScenario, ...]]
 
 
 class HistoryReader(Protocol):
-    """What others may ask of history."""
+    """The read-only interface for querying a history's results and invocations."""
 
     def results(self, ask: Ask) -> tuple[PastScenario, ...]:
-        """Newest first, each whole: its runs in their order, with their objectives."""
+        """Return the results that match a query, newest first, with their runs and objectives."""
         ...
 
     def known(self) -> tuple[PastScenario, ...]:
-        """The newest result of every scenario there ever was, without its runs: for its title, modules, tags, severity."""
+        """Return the newest result of every scenario, without runs, for its title, modules, tags and severity."""
         ...
 
     def invocations(self, *, since: int | None = None, before: int | None = None) -> tuple[PastInvocation, ...]:
-        """Newest first."""
+        """Return the invocations that started in a time range, newest first."""
         ...
 
     def pruned_failures(self) -> tuple[PastScenario, ...]:
-        """What is left of failures whose records were thrown away, newest first."""
+        """Return the failed results whose evidence was pruned, newest first."""
         ...
 
 
 class OverviewReader(HistoryReader, Protocol):
-    """What a page over many runs asks besides: each answer is as small as what is shown."""
+    """A history reader with additional lightweight queries for pages that show many runs."""
 
     def newest(self, count: int, *, before: int | None = None) -> tuple[PastInvocation, ...]:
-        """At most ``count`` invocations, the newest first."""
+        """Return at most ``count`` invocations, newest first."""
         ...
 
     def instants(self) -> tuple[int, ...]:
-        """When each invocation there is began, the newest first."""
+        """Return the start time of every invocation in ns, newest first."""
         ...
 
     def cells(self, invocations: Sequence[str]) -> tuple[Cell, ...]:
-        """Every result of these invocations, in no order."""
+        """Return a table cell for every result of these invocations, in no particular order."""
         ...
 
     def built(self, invocations: Sequence[str]) -> tuple[Built, ...]:
-        """Every executable that these invocations deployed, each once, the newest invocation first."""
+        """Return each executable that these invocations deployed, once per invocation, newest first."""
         ...
 
     def heads(self, invocation: str) -> tuple[PastScenario, ...]:
-        """Its results without their runs, in the order in which they were announced; empty where it is not known."""
+        """Return an invocation's results without their runs, in announced order. Empty for an unknown invocation."""
         ...
 
     def invocation(self, name: str) -> InvocationResults | None:
-        """One invocation with all its results; None where it is not known."""
+        """Return one invocation with all its results, or None if it is unknown."""
         ...
 
     def invocation_of_run(self, run: str) -> str | None:
-        """The invocation that a run belongs to; None where it is not known."""
+        """Return the id of the invocation that a run belongs to, or None if the run is unknown."""
         ...

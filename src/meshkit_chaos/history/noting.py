@@ -1,6 +1,6 @@
-"""The triggers by which the database itself notes which invocation changed, for new indexes and for those that are migrated.
+"""The database triggers that record which invocations changed, for new and migrated indexes.
 
-``changed`` reads what they wrote, and knows them by their names. Each change is a row of some 50 bytes, which stays.
+``change_tracking`` reads their rows and identifies the triggers by name. Each change adds a permanent row of about 50 bytes.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from sqlalchemy.engine import Connection
 
 
 def note_changes(connection: Connection) -> None:
-    """Make the triggers. The tables must be there."""
+    """Create the triggers that record changed invocations. The tables must already exist."""
     for statement in _IN_SQLITE if connection.dialect.name == "sqlite" else _IN_POSTGRES:
         connection.exec_driver_sql(statement)
 
@@ -44,4 +44,4 @@ _IN_POSTGRES: Final = (
     "CREATE TRIGGER note_result AFTER UPDATE ON results FOR EACH ROW EXECUTE FUNCTION note_own_change()",
     "CREATE TRIGGER note_run AFTER UPDATE ON runs FOR EACH ROW EXECUTE FUNCTION note_change_of_run()",
 )
-"""``xact`` tells which snapshots see a change: numbers of a sequence are not in the order of commits."""
+"""``xact`` shows which snapshots see a change, because sequence numbers are not in commit order."""

@@ -1,6 +1,6 @@
-"""Waiting for a database or a bucket that is away: restarted, failing over, or out of connections.
+"""Retries for a database or bucket that is restarting, failing over, or out of connections.
 
-Only what can be done twice is tried again, as nobody knows whether a commit arrived whose answer did not.
+Only idempotent operations may be retried, because a commit may have succeeded although its response was lost.
 """
 
 from __future__ import annotations
@@ -22,12 +22,15 @@ Value = TypeVar("Value")
 
 
 class HistoryAway(HistoryProblem):
-    """It does not answer now, and may later. A wrong password or a missing right is not this."""
+    """A temporary failure to reach the history, unlike an authentication or permission error."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Retry:
-    """Calls a function again while it raises HistoryAway, for ``wait_s`` from the first time. By default not at all."""
+    """A retry policy that repeats a call while it raises HistoryUnavailable, for ``wait_s`` after the first failure.
+
+    By default, it does not retry.
+    """
 
     wait_s: float = 0
     say: Callable[[str], object] = str
@@ -35,7 +38,10 @@ class Retry:
     sleep: Callable[[float], object] = time.sleep
 
     def __call__(self, act: Callable[Given, Value], /, *args: Given.args, **kwargs: Given.kwargs) -> Value:
-        """When the time is up it raises a plain HistoryProblem, so that a retry around this one does not begin anew."""
+        """Call a function, retrying with backoff while the history is unavailable.
+
+        When the time is up, this raises a plain HistoryProblem, so that an enclosing retry does not start again.
+        """
         since, pause = None, _FIRST_PAUSE_S
         while True:
             try:
@@ -48,7 +54,7 @@ class Retry:
                     how = f"gave up after {self.wait_s:g} s" if self.wait_s else f"to wait for it, set {WAIT_VARIABLE}=5m"
                     raise HistoryProblem(away.message, hint=f"{away.hint}; {how}") from away
                 self.say(f"{away.message}; retrying for another {left:.0f} s")
-            self.sleep(min(left, random.SystemRandom().uniform(pause / 2, pause)))  # so that not all come back at once
+            self.sleep(min(left, random.SystemRandom().uniform(pause / 2, pause)))  # jitter spreads out clients
             pause = min(2 * pause, _LONGEST_PAUSE_S)
 
 

@@ -1,6 +1,7 @@
-"""Many results at once, each as one cell of a table: the ``OverviewReader`` of a database.
+"""The database implementation of ``OverviewReader``, which summarises many results as table cells.
 
-Nothing is read whole: a page of a hundred scenarios over sixty nights asks for six thousand results, and shows one time each.
+No result is loaded in full: a page of a hundred scenarios over sixty nights covers six thousand results, and shows only one
+time for each.
 """
 
 from __future__ import annotations
@@ -31,7 +32,7 @@ _SUBJECT: Final = msgspec.json.Decoder(dict[str, str])
 
 
 class Overview(IndexReader, OverviewReader):
-    """Reads a database."""
+    """A reader of result summaries from the index database, for pages that show many runs."""
 
     _database: Database
 
@@ -57,7 +58,10 @@ class Overview(IndexReader, OverviewReader):
 
 
 def _executables(names: Sequence[str]) -> sa.Select[Any]:
-    """One run tells for each result: all of one invocation deploy the same."""
+    """Build the query for the executables of these invocations.
+
+    One run per result is enough, because all runs of an invocation deploy the same binaries.
+    """
     others = runs.alias()
     first = sa.select(sa.func.min(others.c.run)).where(others.c.result == results.c.result).correlate(results).scalar_subquery()
     return (
@@ -70,6 +74,7 @@ def _executables(names: Sequence[str]) -> sa.Select[Any]:
 
 
 def _built(row: dict[str, Any]) -> Iterator[Built]:
+    """Yield the deployed executables that a query row lists as JSON."""
     for facts in _EXECUTABLES.decode(row["executables"]):
         yield Built(
             invocation=row["invocation"],
@@ -101,6 +106,7 @@ _SHOWN: Final = (
 
 
 def _cells(connection: Connection, names: Sequence[str]) -> Iterator[Cell]:
+    """Yield a table cell for each result of these invocations."""
     held = results.c.invocation.in_(names)
     told = sa.select(runs.c.result, _SIMULATED, runs.c.faults != "[]").join(results, results.c.result == runs.c.result)
     ran = connection.execute(told.where(held)).all()
@@ -149,7 +155,7 @@ def _cells(connection: Connection, names: Sequence[str]) -> Iterator[Cell]:
 
 
 def _watched(connection: Connection, without_fault: AbstractSet[int]) -> frozenset[int]:
-    """Of results in which no fault is known to have bitten, those that measured no time either; as ``PastScenario.watched``."""
+    """Return the ids in ``without_fault`` of the results that measured no time either, as in ``PastScenario.watched``."""
     every, timed = sorted(without_fault), set[int]()
     for start in range(0, len(every), _AT_ONCE):
         asked = sa.select(runs.c.result).distinct().join(objectives, objectives.c.run == runs.c.run)
@@ -159,7 +165,7 @@ def _watched(connection: Connection, without_fault: AbstractSet[int]) -> frozens
 
 
 def _windows(connection: Connection, names: Sequence[str], counted: Mapping[int, int]) -> dict[int, int]:
-    """The widest window in which a run of each result struck, where that is known; as ``striking.window_of``."""
+    """Return the widest injection window of each result in ns, by result id, if it is known. See ``injection_window``."""
     if not layout.readable(connection, "strikes"):
         return {}
     told = sa.func.coalesce(strikes.c.spread, CHOSEN)
@@ -169,4 +175,5 @@ def _windows(connection: Connection, names: Sequence[str], counted: Mapping[int,
 
 
 def _weight(row: Any) -> tuple[bool, float, float]:
+    """Return the key that sorts objective rows by how much of their time limit they used."""
     return slowness(row.lo, row.hi, row.limit)

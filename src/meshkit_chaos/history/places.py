@@ -1,8 +1,8 @@
-"""Texts that name a place → an open history, or an open shelf to push to and pull from.
+"""Parsing of location strings, and opening of the histories and remotes that they name.
 
-A history is a folder (``index.sqlite`` and ``artifacts/`` in it), ``sqlite:///FILE`` or ``postgresql://…``. A shelf is a
-folder, ``s3://bucket/prefix`` or ``git:PLACE#BRANCH``. Refuses what is neither, and a history that is not there where one
-is only read.
+A history is a directory (with ``index.sqlite`` and ``artifacts/``), ``sqlite:///FILE`` or ``postgresql://…``. A remote is a
+directory, ``s3://bucket/prefix`` or ``git:PLACE#BRANCH``. Other locations are rejected, and so is a missing history unless it
+is to be created.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ ARTIFACTS: Final = "artifacts"
 _SQLITE: Final = "sqlite:///"
 _POSTGRES: Final = ("postgresql://", "postgres://")
 _SCHEME_LIKE: Final = re.compile(r"[a-z][a-z0-9+-]+:")
-"""What looks like a kind of place: a misspelt one must not become a folder that nobody will look into."""
+"""Matches anything that resembles a URL scheme, so that a misspelt scheme does not silently become a directory."""
 
 
 def open_place(
@@ -46,7 +46,10 @@ def open_place(
     retry: Retry = NO_RETRY,
     project: Project = NO_PROJECT,
 ) -> History:
-    """Open a project's part of a history; ``make``: begin one where there is none. Raises UsageError, HistoryProblem."""
+    """Open a project's part of the history at a location, and create the history if ``create`` is set.
+
+    Raises UsageError or HistoryProblem.
+    """
     main = _open_area(location, MAIN, clock, artifacts=artifacts, make=make, retry=retry)
     try:
         registered = [] if project is NO_PROJECT else retry(_registered, main, project, make=make, warn=retry.say)
@@ -62,6 +65,7 @@ def open_place(
 
 
 def _registered(main: History, project: Project, *, make: bool, warn: Callable[[str], object]) -> list[Project]:
+    """Return the history's registered projects, after registering this one if ``create`` is set and it is new."""
     with main.database.reading(snapshot=False) as connection:
         registered = in_index(connection)
     require_identity(project, registered, where=main.database.name, writes=make)
@@ -82,7 +86,8 @@ def _registered(main: History, project: Project, *, make: bool, warn: Callable[[
 
 
 def _open_area(location: str, area: str, clock: Clock, *, artifacts: str | None, make: bool, retry: Retry) -> History:
-    from meshkit_chaos.history.database import open_postgres, open_sqlite  # noqa: PLC0415  # SQLAlchemy is for those who need it
+    """Open the database and file store of one project's area in a history."""
+    from meshkit_chaos.history.database import open_postgres, open_sqlite  # noqa: PLC0415  # slow to import
     from meshkit_chaos.history.index import History  # noqa: PLC0415  # as above
 
     if location.startswith(_POSTGRES):
@@ -95,6 +100,7 @@ def _open_area(location: str, area: str, clock: Clock, *, artifacts: str | None,
 
 
 def _in_area(index: Path, store: Store, area: str) -> tuple[Path, Store]:
+    """Return the SQLite path and the file store of a project's area, given those of the main area."""
     return (index.parent / AREAS / area / index.name, StoreArea(store, area)) if area else (index, store)
 
 
@@ -102,7 +108,7 @@ def _in_area(index: Path, store: Store, area: str) -> tuple[Path, Store]:
 def read_place(
     location: str, clock: Clock, *, artifacts: str | None, retry: Retry, project: Project = NO_PROJECT
 ) -> Iterator[History | PlainHistory]:
-    """As ``open_place``, for one short look that does not write to the index."""
+    """Open a history briefly for reading only, without importing SQLAlchemy if possible. See ``open_history_at``."""
     if not location.startswith(_POSTGRES):
         index, store = _in_files(location, artifacts, retry)
         with read_plainly(index, store) as plain:
@@ -114,6 +120,7 @@ def read_place(
 
 
 def _in_files(location: str, artifacts: str | None, retry: Retry) -> tuple[Path, Store]:
+    """Return the index path and the file store for a directory or ``sqlite:///`` location. Raises UsageError."""
     if location.startswith(_SQLITE):
         index = Path(location.removeprefix(_SQLITE))
     elif "://" in location or location.startswith(branch.SCHEME):
@@ -127,6 +134,7 @@ def _in_files(location: str, artifacts: str | None, retry: Retry) -> tuple[Path,
 
 
 def _prepare_folder(index: Path, *, make: bool) -> None:
+    """Create the directory for an index. Raises HistoryProblem if the index is missing and ``create`` is not set."""
     if not make and not index.is_file():
         raise HistoryProblem(
             f"there is no history in {index.parent}",
@@ -140,6 +148,7 @@ def _prepare_folder(index: Path, *, make: bool) -> None:
 
 
 def _store(location: str, retry: Retry) -> Store:
+    """Open the directory or S3 bucket that ``--artifacts`` names. Raises UsageError for any other location."""
     if location.startswith(bucket.SCHEME):
         return BucketStore(location, retry=retry)
     if "://" in location or location.startswith(branch.SCHEME):
@@ -149,7 +158,7 @@ def _store(location: str, retry: Retry) -> Store:
 
 @contextlib.contextmanager
 def opened_shelf(location: str) -> Iterator[FileStore]:
-    """Open a place to push to or to pull from. Raises UsageError, HistoryProblem."""
+    """Open a directory, bucket or git branch to push to or pull from. Raises UsageError or HistoryProblem."""
     if location.startswith(branch.SCHEME):
         with tempfile.TemporaryDirectory(prefix="meshkit-chaos-git-") as scratch:
             yield GitBranch(location, scratch=Path(scratch))
@@ -164,23 +173,27 @@ def opened_shelf(location: str) -> Iterator[FileStore]:
 
 
 class NoStore:
-    """Stands where nobody said where artifacts lie: enough to read the index, refused for everything else."""
+    """A placeholder store for a history without an artifacts location. Every operation raises UsageError."""
 
     where: Final = "(no artifacts)"
 
     def names(self, below: str = "") -> frozenset[str]:
+        """Raise UsageError, because no artifacts location is configured."""
         del below
         raise self._missing()
 
     def read(self, name: str) -> bytes:
+        """Raise UsageError, because no artifacts location is configured."""
         del name
         raise self._missing()
 
     def add(self, files: Mapping[str, bytes]) -> int:
+        """Raise UsageError, because no artifacts location is configured."""
         del files
         raise self._missing()
 
     def remove(self, name: str) -> None:
+        """Raise UsageError, because no artifacts location is configured."""
         del name
         raise self._missing()
 

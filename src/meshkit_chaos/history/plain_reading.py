@@ -1,4 +1,7 @@
-"""An index in a file, read with the standard library alone: importing SQLAlchemy would be two fifths of ``gate check``."""
+"""A read-only SQLite history that uses only the standard library.
+
+Importing SQLAlchemy would take two fifths of the run time of ``gate check``.
+"""
 
 from __future__ import annotations
 
@@ -17,19 +20,23 @@ from meshkit_chaos.history.reading import IndexReader, Underway
 
 
 class PlainHistory(IndexReader):
-    """A history as it was at one moment, for reading only."""
+    """A read-only snapshot of a SQLite history."""
 
     def __init__(self, connection: sqlite3.Connection, store: Store) -> None:
         super().__init__(Underway(connection))
         self.store, self._connection = store, connection
 
     def projects(self) -> list[Project]:
+        """Return the projects that are registered in this history."""
         return in_index(self._connection)
 
 
 @contextlib.contextmanager
 def read_plainly(index: Path, store: Store) -> Iterator[PlainHistory | None]:
-    """None where the file is missing, unreadable or of another schema: opening it for writing migrates it, or says why not."""
+    """Open a SQLite history for reading, or yield None if the file is missing, unreadable or has another schema.
+
+    Opening it for writing then migrates it, or reports the problem.
+    """
     with contextlib.ExitStack() as held:
         try:
             connection = held.enter_context(_connected(index.resolve()))
@@ -48,7 +55,11 @@ def read_plainly(index: Path, store: Store) -> Iterator[PlainHistory | None]:
 
 @contextlib.contextmanager
 def _connected(index: Path) -> Iterator[sqlite3.Connection]:
-    """SQLite keeps its locks in files beside the index. Where there are none and we may make none, we read without."""
+    """Open a SQLite index in a read-only transaction.
+
+    SQLite keeps its locks in files next to the index. If they do not exist and cannot be created, the index is read without
+    locks, and HistoryProblem is raised if it changes meanwhile.
+    """
     unlocked = (
         os.access(index, os.R_OK, effective_ids=True)
         and not os.access(index.parent, os.W_OK, effective_ids=True)

@@ -1,4 +1,4 @@
-"""Where the registry of projects is kept, in an index or in a remote, and the files of one project's area."""
+"""The registry of the projects that share an index or a remote, and the file stores for their areas."""
 
 from __future__ import annotations
 
@@ -23,18 +23,22 @@ _Whole = TypeVar("_Whole", bound=FileStore)
 
 
 class UnknownProject(HistoryProblem):
-    """The history exists, and holds nothing of this project."""
+    """The error for a history that exists, but has no data of this project."""
 
 
 def in_index(connection: sql.AnyConnection) -> list[Project]:
+    """Return the projects that are registered in an index, in order of registration."""
     if not layout.readable(connection, "projects"):
         return []
     return [_entry(text.encode()) for text in sql.column(connection, "SELECT project FROM projects ORDER BY position")]
 
 
 def register_in_index(database: Database, project: Project) -> list[Project]:
-    """Add a project unless it is known, and return all entries. Raises HistoryProblem if the registry cannot be written."""
-    from meshkit_chaos.history import additions, tables, writing  # noqa: PLC0415  # SQLAlchemy is for those who write
+    """Register a project in the index unless it is known, and return all entries.
+
+    Raises HistoryProblem if the registry cannot be written.
+    """
+    from meshkit_chaos.history import additions, tables, writing  # noqa: PLC0415  # slow to import
 
     with database.writing() as connection:
         writing.lock(connection, "projects")
@@ -52,11 +56,15 @@ def register_in_index(database: Database, project: Project) -> list[Project]:
 
 
 def in_remote(remote: FileStore) -> list[Project]:
+    """Return the projects that are registered in a remote, in order of registration."""
     return [_entry(remote.read(name)) for name in sorted(filter(_ENTRY.fullmatch, remote.names()))]
 
 
 def register_in_remote(remote: FileStore, project: Project) -> list[Project]:
-    """The same in a remote. A file is never replaced, so of two writers one gets the number and the other tries again."""
+    """Register a project in a remote unless it is known, and return all entries.
+
+    Files are never replaced, so one of two concurrent writers gets the next number and the other retries.
+    """
     while True:
         registered = in_remote(remote)
         entry = project if project.by_operator else new_entry(project, registered)
@@ -71,7 +79,7 @@ def register_in_remote(remote: FileStore, project: Project) -> list[Project]:
 
 
 def require_identity(project: Project, registered: Sequence[Project], *, where: str, writes: bool) -> None:
-    """Raises HistoryProblem if it is not clear whether a project is the one that has the main area."""
+    """Raise HistoryProblem if it is unclear whether a project is the one that owns the main area."""
     entries = current(registered)
     owners = [one for one in entries if one.area == MAIN]
     if not owners or recognised(project, entries) or area_of(project, registered) != MAIN:
@@ -97,7 +105,7 @@ def require_identity(project: Project, registered: Sequence[Project], *, where: 
 
 
 def existing_area(project: Project, registered: Sequence[Project], *, where: str) -> str:
-    """The area that a project reads. Raises HistoryProblem if it has none."""
+    """Return the storage area from which a project reads. Raises HistoryProblem if it has none."""
     require_identity(project, registered, where=where, writes=False)
     area = area_of(project, registered)
     if area is not None:
@@ -112,6 +120,7 @@ def existing_area(project: Project, registered: Sequence[Project], *, where: str
 
 
 def _entry(data: bytes) -> Project:
+    """Decode and validate one entry of the project registry. Raises HistoryProblem."""
     try:
         entry = decode(data, Project)
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:
@@ -125,7 +134,7 @@ def _entry(data: bytes) -> Project:
 
 
 class RemoteArea(Generic[_Whole]):
-    """The files of one project in a place that several share."""
+    """A view of one project's files in a store that several projects share."""
 
     def __init__(self, whole: _Whole, area: str) -> None:
         self._whole, self._prefix = whole, f"{AREAS}/{area}/"
@@ -144,11 +153,12 @@ class RemoteArea(Generic[_Whole]):
         return self._whole.add({self._prefix + name: data for name, data in files.items()})
 
     def _inside(self, names: frozenset[str]) -> frozenset[str]:
+        """Keep the names inside this project's area, with the area's prefix removed."""
         return frozenset(name.removeprefix(self._prefix) for name in names if name.startswith(self._prefix))
 
 
 class StoreArea(RemoteArea[Store]):
-    """The same for a history's own artifacts."""
+    """A view of one project's files in a history's own artifact store, which also supports removing files."""
 
     def names(self, below: str = "") -> frozenset[str]:
         return self._inside(self._whole.names((self._prefix + below).rstrip("/")))

@@ -1,4 +1,4 @@
-"""Which part of a shared history belongs to a project. Pure.
+"""Identification of projects, and of the part of a shared history that belongs to each.
 
 A history has one *area* for each project, with its own tables and files. The first project gets the main area, which is where
 earlier versions keep everything. So their records need no migration, and their runners never see another project's data.
@@ -21,11 +21,11 @@ _URL: Final = re.compile(r"(?:[a-z+]+://)?(?:[^/@]*@)?(?P<host>[^/:]+)(?::\d+(?=
 
 
 class Project(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A project is recognised by its ``name`` or by its ``repository``, so that either can change. Both may be empty.
+    """A project that uses a history, identified by its ``name`` or its ``repository``, so that either can change.
 
-    ``by_operator``: the operator gave the main area to this project. That cancels the earlier entries of the main area.
-    ``host``: the remote is a branch of the project's own repository, and so moves with it when the repository is renamed.
-    ``remote_area``: its area in the remote that this history pulled from, if that is not the main area.
+    Both may be empty. ``by_operator``: the operator gave the main area to this project, which cancels the earlier entries of
+    the main area. ``host``: the remote is a branch of the project's own repository, and so moves with it when the repository is
+    renamed. ``remote_area``: the project's area in the remote that this history pulled from, if that is not the main area.
     """
 
     name: str = ""
@@ -44,20 +44,23 @@ NO_PROJECT: Final = Project()
 
 
 def repository_of(url: str) -> str:
-    """The same text for the HTTPS and the SSH address of a git remote, without credentials."""
+    """Reduce a git remote's URL to a form without credentials that is the same for HTTPS and SSH."""
     found = None if url.startswith(("/", ".", "file:")) else _URL.fullmatch(url)
     plain = f"{found['host']}/{found['path']}".lower() if found else url.removeprefix("file://")
     return plain.rstrip("/").removesuffix(".git")
 
 
 def current(registered: Sequence[Project]) -> list[Project]:
-    """The entries that still hold, newest first."""
+    """Return the registry entries that an operator has not superseded, newest first."""
     named = max((place for place, one in enumerate(registered) if one.by_operator), default=0)
     return [one for place, one in enumerate(registered) if place >= named or one.area != MAIN][::-1]
 
 
 def recognised(project: Project, entries: Sequence[Project]) -> Project | None:
-    """A project's entry. An unnamed project can be selected by giving its repository as the name."""
+    """Return the registry entry that matches a project by name or repository, or None.
+
+    An unnamed project can be selected by giving its repository as the name.
+    """
     name = project.name.casefold()
     same_name = (one for one in entries if name and name in (one.name.casefold(), one.repository.casefold()))
     same_repository = (one for one in entries if project.repository and one.repository == project.repository)
@@ -66,7 +69,7 @@ def recognised(project: Project, entries: Sequence[Project]) -> Project | None:
 
 
 def area_of(project: Project, registered: Sequence[Project]) -> str | None:
-    """The area of a project, or None if it has none yet and the main area belongs to another project."""
+    """Return a project's storage area, or None if it has none yet and the main area belongs to another project."""
     entries = current(registered)
     if known := recognised(project, entries):
         return known.area
@@ -75,13 +78,16 @@ def area_of(project: Project, registered: Sequence[Project]) -> str | None:
 
 
 def remote_area_of(project: Project, registered: Sequence[Project]) -> str:
-    """A CI job's own history holds one project. Only the remote shows that it is one of several."""
+    """Return a project's area in the remote that this history pulled from.
+
+    A CI job's own history holds one project, so only the remote shows that it is one of several.
+    """
     known = recognised(project, [one for one in current(registered) if one.remote_area])
     return known.remote_area if known else MAIN
 
 
 def new_entry(project: Project, registered: Sequence[Project]) -> Project | None:
-    """What a project must register before it writes; None if nothing."""
+    """Return the registry entry that a project must add before it writes, or None if it needs none."""
     area = area_of(project, registered)
     entry = structs.replace(project, area=new_area(project) if area is None else area)
     known = (structs.replace(one, by_operator=False) for one in current(registered))
@@ -89,7 +95,7 @@ def new_entry(project: Project, registered: Sequence[Project]) -> Project | None
 
 
 def new_area(project: Project) -> str:
-    """A name that is valid as a folder and as a PostgreSQL schema."""
+    """Return a name for a project's new area that is valid as a directory and as a PostgreSQL schema."""
     text = (project.name or project.repository).casefold()
     readable = re.sub(r"[^a-z0-9]+", "_", text.rpartition("/")[2])[:20].strip("_") or "project"
     return f"{readable}_{hashlib.sha256(text.encode()).hexdigest()[:8]}"

@@ -1,8 +1,7 @@
-"""Throw away what retention lets go: the index forgets it and stays so, then its files go, unless another invocation needs
-them.
+"""Pruning of a history: removal of the index entries and files that the retention rules no longer keep.
 
-Takes an open history and the fates. The index goes first: a prune that is cut short leaves files that nobody names, never
-an index that names files which are gone.
+A pruned invocation is not imported again, and its files stay only if another invocation needs them. The index is changed first,
+so an interrupted prune leaves unreferenced files, but never an index that refers to missing ones.
 """
 
 from __future__ import annotations
@@ -26,29 +25,32 @@ from meshkit_chaos.history.retention import Fate, RetentionRules, fates
 from meshkit_chaos.slo import Duration
 
 _AT_ONCE: Final = 100
-"""Files that go while writers wait."""
+"""The number of files that are removed per transaction, while writers wait."""
 
 
 def plan_prune(history: History, rules: RetentionRules) -> tuple[Fate, ...]:
-    """What would go, and what stays although it is old."""
+    """Return, for each old invocation, whether it would be pruned or why it is kept."""
     return fates(history.invocations(), history.outlines(), rules, now=history.clock.wall_ns())
 
 
 def old_logs(history: History, keep: Duration) -> tuple[str, ...]:
-    """The names of logs that nobody looks for any more: of invocations that began so long ago. The evidence stays."""
+    """Return the names of the log archives of invocations that are older than ``keep``."""
     oldest = (history.clock.wall_ns() - keep.ns) // 10**6
     named = ((name, bundle_of_logs(name)) for name in history.store.names())
     return tuple(sorted(name for name, told in named if told is not None and told.began < oldest))
 
 
 def old_decisions(history: History, rules: RetentionRules) -> tuple[str, ...]:
-    """The names of old decisions. Those that used an override stay, because they count renewals."""
+    """Return the file names of old gate decisions. Those that used an override are kept, to count renewals."""
     oldest = history.clock.wall_ns() - max(rules.keep, rules.keep_failing).ns
     return tuple(name for name in decision_names(history.store) if not used_override(name) and (decided_at(name) or 0) < oldest)
 
 
 def forget_files(history: History, old: Iterable[str]) -> int:
-    """Remove those that are still there; how many files went. The index does not name them, so no writer is kept waiting."""
+    """Remove those of the named files that still exist, and return their number.
+
+    The index does not refer to these files, so no writer has to wait.
+    """
     going = history.store.names() & set(old)
     for name in going:
         history.store.remove(name)
@@ -56,7 +58,7 @@ def forget_files(history: History, old: Iterable[str]) -> int:
 
 
 def carry_out(history: History, going: Iterable[Fate]) -> int:
-    """Throw them away; how many files went."""
+    """Remove invocations from the index, delete the files that are no longer needed, and return the number of files."""
     # Each invocation takes one lock, and all PostgreSQL sessions share a lock table of fixed size.
     for names in batches(sorted({fate.invocation.invocation for fate in going}), size=100):
         with history.database.writing() as connection:
@@ -72,8 +74,10 @@ def carry_out(history: History, going: Iterable[Fate]) -> int:
 
 
 def old_deliveries(history: History, rules: RetentionRules) -> tuple[DeliveryRecord, ...]:
-    """What need not be remembered any more: what was never sent because something later said it, and whole threads in which
-    nothing waits and nothing happened for as long as failures are kept."""
+    """Return the delivery records that no longer need to be kept.
+
+    These are old superseded records, and whole threads with nothing pending and no activity for as long as failures are kept.
+    """
     now = history.clock.wall_ns()
     every = history.deliveries()
     forgotten = now - max(rules.keep, rules.keep_failing).ns
@@ -87,9 +91,9 @@ def old_deliveries(history: History, rules: RetentionRules) -> tuple[DeliveryRec
 
 
 def forget_deliveries(history: History, old: Iterable[DeliveryRecord]) -> int:
-    """Forget them, and earlier states of those that stay; how many files went.
+    """Delete these delivery records and the earlier states of all others, and return the number of files removed.
 
-    What is pulled again is only remembered again: it is settled.
+    A record that is pulled again is not sent again, because it is settled.
     """
     going = [{"gone": one.key} for one in old]
     with history.database.writing() as connection:
@@ -105,7 +109,7 @@ def forget_deliveries(history: History, old: Iterable[DeliveryRecord]) -> int:
 
 
 def _sweep(history: History) -> int:
-    """Remove documents that nothing names, bundles of pruned invocations, and earlier states of those that are known."""
+    """Remove unreferenced documents and pruned or superseded bundles and logs, and return their number."""
     bundles = history.bundles()
     thrown_away = history.pruned() - bundles.keys()
     needed = _documents(history)
@@ -115,7 +119,7 @@ def _sweep(history: History) -> int:
         gone = told is not None and (
             told.invocation in thrown_away or _superseded(history, name, bundles.get(told.invocation, name))
         )
-        if logs is not None:  # those of an earlier state are not looked for any more
+        if logs is not None:  # logs of an earlier state are never read
             gone = logs.invocation in thrown_away or bundles.get(logs.invocation, logs.name) != logs.name
         if gone or (name.startswith("sha256/") and name not in needed):
             idle.append(name)
@@ -123,7 +127,7 @@ def _sweep(history: History) -> int:
 
 
 def _removed(history: History, idle: Sequence[str]) -> int:
-    """Remove files, but for those that a writer has come to name since; no other does meanwhile."""
+    """Remove the files that the index still does not refer to, while writers are locked out. Returns their number."""
     with history.database.writing() as connection:
         writing.own_files(connection)
         bundles = history.bundles().values()
@@ -135,9 +139,13 @@ def _removed(history: History, idle: Sequence[str]) -> int:
 
 
 def _documents(history: History) -> frozenset[str]:
+    """Return the file names of all derived documents that the index refers to."""
     return frozenset(f"sha256/{row['digest'][:2]}/{row['digest'][2:]}" for row in history.documents())
 
 
 def _superseded(history: History, name: str, newest: str) -> bool:
-    """Whether a bundle says nothing that the one in the index does not say. A later state is some writer's at this moment."""
+    """Return whether the indexed bundle ``newest`` contains all the evidence of another bundle.
+
+    A bundle with a later state is not superseded, because a writer may be importing it right now.
+    """
     return name != newest and goes_on(unpack(name, history.store.read(name)), unpack(newest, history.store.read(newest)))

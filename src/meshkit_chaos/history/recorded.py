@@ -1,4 +1,4 @@
-"""Scenarios as they were when an invocation ran them: from its journals, so that histories of any age tell it."""
+"""Scenario definitions as an invocation ran them, read from its journals, which histories of any age have."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _JOURNAL: Final = re.compile(r"runs/[^/]+/[^/]+/journal\.jsonl")
 
 
 def recorded(index: IndexReader, store: Store, invocation: str) -> Recorded | None:
-    """None where the evidence is not at hand, or was altered: then nothing tells what was demanded."""
+    """Read the scenarios and environments that an invocation ran, or return None if its bundle is missing or altered."""
     name = index.bundle_of(invocation)
     if name is None:
         return None
@@ -42,6 +42,7 @@ def recorded(index: IndexReader, store: Store, invocation: str) -> Recorded | No
 
 
 def _first(journal: bytes) -> RunStarted | None:
+    """Return the first event of a journal if it is the start of a run, or else None."""
     entries, _, _ = read_lines(journal.partition(b"\n")[0] + b"\n")
     event = entries[0].event if entries else None
     return event if isinstance(event, RunStarted) else None

@@ -1,7 +1,7 @@
-"""A history in which every scenario has the name that it has now: what it did under earlier ones is its past. Pure.
+"""A view of a history in which every scenario has its current id, including the results from before a rename.
 
-A scenario says with ``was`` what it was called before. Whoever asks by an old name is answered with the new one; a result that
-is from before the renaming tells the name that it had then in ``was``.
+A scenario declares its former id with ``was``. A query for an old id is answered with the new one. A result from before the
+rename has its id at that time in ``was``.
 """
 
 from __future__ import annotations
@@ -15,9 +15,9 @@ from meshkit_chaos.history.model import Ask, Built, Cell, HistoryReader, Overvie
 
 
 def present_names(known: Iterable[PastScenario]) -> dict[str, str]:
-    """By each name that no scenario has any more, the one that it has now. ``known``: the newest result of every scenario.
+    """Map each former scenario id to the current one. ``known`` is the newest result of every scenario.
 
-    Where two took each other's name, nothing tells which past is whose: each keeps its own.
+    If two scenarios swapped ids, their histories cannot be told apart, so each id keeps its own.
     """
     heirs = {one.was: one.scenario for one in known if one.was and one.was != one.scenario}
     found: dict[str, str] = {}
@@ -31,9 +31,9 @@ def present_names(known: Iterable[PastScenario]) -> dict[str, str]:
 
 
 def other_names(told: Iterable[PastScenario]) -> dict[str, tuple[str, ...]]:
-    """By each scenario that was renamed, every name that it had before or got later. ``told``: results that say it.
+    """Map each id of a renamed scenario to all its earlier and later ids.
 
-    For those who must not lose a failure: whoever takes a name, or swaps two, takes no past away from anybody.
+    This is for callers that must not lose a failure: reusing an id, or swapping two, removes no result from any scenario.
     """
     links = {(one.scenario, one.was) for one in told if one.was and one.was != one.scenario}
     back = {(old, new) for new, old in links}
@@ -42,6 +42,7 @@ def other_names(told: Iterable[PastScenario]) -> dict[str, tuple[str, ...]]:
 
 
 def _reached(name: str, links: set[tuple[str, str]]) -> set[str]:
+    """Return the ids that can be reached from ``name`` by following the rename links, including ``name``."""
     found, fresh = set[str](), {name}
     while fresh:
         found |= fresh
@@ -50,7 +51,7 @@ def _reached(name: str, links: set[tuple[str, str]]) -> set[str]:
 
 
 def results_renamed(reader: HistoryReader, ask: Ask) -> tuple[PastScenario, ...]:
-    """What a history answers, under present names: a scenario that is asked for comes with its past."""
+    """Query a history under current scenario ids, including each scenario's results under its former ids."""
     names = present_names(reader.known())
     if not names:
         return reader.results(ask)
@@ -60,7 +61,7 @@ def results_renamed(reader: HistoryReader, ask: Ask) -> tuple[PastScenario, ...]
 
 
 def renamed(results: tuple[PastScenario, ...], names: dict[str, str]) -> tuple[PastScenario, ...]:
-    """Results with the names that ``present_names`` tells."""
+    """Return results with their former scenario ids replaced according to a mapping from ``current_ids``."""
     if not names:
         return results
     return tuple(
@@ -70,18 +71,19 @@ def renamed(results: tuple[PastScenario, ...], names: dict[str, str]) -> tuple[P
 
 
 def as_recorded(reader: OverviewReader) -> OverviewReader:
-    """The history behind one with present names: the gate decides by what the results themselves say."""
+    """Return the reader behind a renaming view, because the gate decides by the ids that the results recorded."""
     return reader.behind if isinstance(reader, Renamed) else reader
 
 
 class Renamed(OverviewReader):
-    """Answers as ``behind`` does, with present names."""
+    """A history reader that wraps another one and reports every scenario under its current id."""
 
     def __init__(self, behind: OverviewReader) -> None:
         self.behind = behind
 
     @property
     def _names(self) -> dict[str, str]:
+        """The current id for each former scenario id."""
         return present_names(self.behind.known())
 
     def known(self) -> tuple[PastScenario, ...]:
@@ -124,6 +126,7 @@ class Renamed(OverviewReader):
 
 
 def _announced(invocations: tuple[PastInvocation, ...], names: dict[str, str]) -> tuple[PastInvocation, ...]:
+    """Return invocations with their announced scenario ids replaced by the current ones."""
     return tuple(
         structs.replace(one, announced=tuple(dict.fromkeys(names.get(name, name) for name in one.announced)))
         if not names.keys().isdisjoint(one.announced)

@@ -1,7 +1,7 @@
-"""What to keep and what to throw away: rules and what is known → a fate with its reason for every invocation. Pure.
+"""The retention rules, which decide for each old invocation whether it is kept, and why.
 
-Whatever a later decision may stand on is kept, and said: the newest results of each scenario in each environment class and
-cluster, the last good one, every result of a subject that the rules name, and what a gate's policy makes baselines of.
+Anything that a later gate decision may need is kept: the newest results of each scenario in each environment class and cluster,
+the last pass, every result of a subject that the rules name, and the baselines of a gate policy.
 """
 
 from __future__ import annotations
@@ -17,8 +17,11 @@ from meshkit_chaos.slo import Duration
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ComparedReleases:
-    """What a gate compares with: of each scenario the ``newest`` results whose subject has these pairs and that came before
-    ``before`` (wall-clock ns). ``clusters``: how many of each of these besides."""
+    """The results to keep as a gate's baseline.
+
+    These are, per scenario, the ``newest`` results that have the ``subject`` labels and are older than ``before`` (ns since the
+    epoch). ``clusters``: how many more to keep for each cluster.
+    """
 
     subject: Mapping[str, str]
     before: int
@@ -28,9 +31,12 @@ class ComparedReleases:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RetentionRules:
-    """``keep``: every invocation so young. ``keep_failing``: those that did not pass. ``keep_last``: so many results of each
-    scenario in each environment class and cluster. ``keep_subjects``: key → value, or key → "" for any value.
-    ``compared``: baselines."""
+    """The settings that determine which invocations a prune keeps.
+
+    ``keep``: how long all invocations are kept. ``keep_failing``: how long those that did not pass are kept. ``keep_last``: the
+    number of results kept per scenario, environment class and cluster. ``keep_subjects``: subject labels to keep, where an
+    empty value matches any. ``compared``: the gate's baselines.
+    """
 
     keep: Duration
     keep_failing: Duration
@@ -41,7 +47,7 @@ class RetentionRules:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Fate:
-    """``kept``: why it stays although it is old; empty: it goes."""
+    """Whether an old invocation is kept. ``kept`` is the reason to keep it, or empty if it is to be pruned."""
 
     invocation: PastInvocation
     kept: str
@@ -50,7 +56,7 @@ class Fate:
 def fates(
     invocations: Sequence[PastInvocation], results: Iterable[Outline], rules: RetentionRules, *, now: int
 ) -> tuple[Fate, ...]:
-    """The fate of every invocation that is older than the rules keep them all, newest first."""
+    """Decide for each invocation beyond the retention period whether it is kept or pruned, newest first."""
     every = tuple(results)
     by_name = {one.invocation: one for one in invocations}
     needed = {**_compared(every, by_name, rules), **_needed(every, _lasting_clusters(invocations), rules)}
@@ -62,6 +68,7 @@ def fates(
 
 
 def _subject(one: PastInvocation, rules: RetentionRules) -> str:
+    """Return the reason to keep an invocation because of its subject labels, or an empty string."""
     for key, value in rules.keep_subjects.items():
         if key in one.subject and value in ("", one.subject[key]):
             return f"its subject has {key}={one.subject[key]}"
@@ -69,7 +76,7 @@ def _subject(one: PastInvocation, rules: RetentionRules) -> str:
 
 
 def _compared(results: Iterable[Outline], invocations: Mapping[str, PastInvocation], rules: RetentionRules) -> dict[str, str]:
-    """Invocations that a baseline is made of, now or later."""
+    """Return, by invocation id, the reason to keep each invocation that belongs to a gate's baseline."""
     asked = rules.compared
     if asked is None:
         return {}
@@ -88,12 +95,15 @@ def _compared(results: Iterable[Outline], invocations: Mapping[str, PastInvocati
 
 
 def _lasting_clusters(invocations: Sequence[PastInvocation]) -> dict[str, str]:
-    """By invocation. A cluster that was made for one run is left out, or nothing would ever go."""
+    """Map invocation ids to their cluster, leaving out single-use clusters, which would prevent all pruning."""
     return {one.invocation: name for name, own in by_cluster(invocations).items() if name and not seen_once(own) for one in own}
 
 
 def _needed(results: Iterable[Outline], clusters: Mapping[str, str], rules: RetentionRules) -> dict[str, str]:
-    """Why an invocation is needed, by its ULID. ``results`` come newest first."""
+    """Return, by invocation id, the reason to keep each invocation with one of the last results or the last pass.
+
+    ``results`` are newest first.
+    """
     seen: dict[tuple[str, str], int] = defaultdict(int)
     good: set[tuple[str, str]] = set()
     needed: dict[str, str] = {}

@@ -1,4 +1,4 @@
-"""Rows of the tables → the values that history speaks in, and back. Pure."""
+"""Conversion between the rows of the index tables and the history's frozen values."""
 
 from __future__ import annotations
 
@@ -32,30 +32,38 @@ _DECODERS: Final[dict[str, Callable[[Any], Any]]] = {
     "flaky": bool,
     "informational": bool,
 }
-"""One invocation after the other announces the same scenarios, hundreds of them: such a tuple is read once."""
+"""The decoder for each column.
+
+``announced`` is cached, because consecutive invocations list the same hundreds of ids.
+"""
 
 
 def invocation_row(past: PastInvocation, *, bundle: str) -> dict[str, Any]:
+    """Convert an invocation into a row of the ``invocations`` table."""
     return {**_row(past), "bundle": bundle}
 
 
 def result_row(past: PastScenario, *, position: int) -> dict[str, Any]:
+    """Convert a scenario result into a row of the ``results`` table."""
     row = _row(past)
     del row["runs"], row["subject"], row["was"], row["context"]
     return {**row, "position": position, "invalidated": not past.counts}
 
 
 def run_row(past: PastRun, *, result: int) -> dict[str, Any]:
+    """Convert a run into a row of the ``runs`` table. ``result`` is the id of its result's row."""
     row = _row(past)
     del row["objectives"], row["moment"], row["spread"]
     return {**row, "result": result}
 
 
 def objective_rows(past: PastRun) -> list[dict[str, Any]]:
+    """Convert a run's objectives into rows of the ``objectives`` table."""
     return [{**_row(one), "run": past.run, "position": position} for position, one in enumerate(past.objectives)]
 
 
 def _row(past: PastInvocation | PastScenario | PastRun | PastObjective) -> dict[str, Any]:
+    """Convert a history value into a dict of columns, with its nested fields encoded as JSON."""
     row = structs.asdict(past)
     return {name: encode(value).decode() if name in _JSON else value for name, value in row.items()}
 
@@ -70,11 +78,12 @@ def run_of(row: Row, objectives: Iterable[Row]) -> PastRun:
 
 
 def scenario_of(row: Row, runs: Sequence[PastRun]) -> PastScenario:
-    """The row needs the subject of its invocation beside its own columns."""
+    """Build a scenario result from its row, which must also contain the subject of its invocation."""
     return PastScenario(**_values(row, PastScenario), runs=tuple(runs))
 
 
 def _values(row: Row, wanted: type[msgspec.Struct]) -> dict[str, Any]:
+    """Return the decoded columns of a row that are fields of ``struct_type``."""
     values = {name: row[name] for name in wanted.__struct_fields__ if name in row}
     for name in _DECODERS.keys() & values.keys():
         values[name] = _DECODERS[name](values[name])

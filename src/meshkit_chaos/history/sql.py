@@ -1,8 +1,8 @@
-"""Statements as plain SQL, the same text for SQLite and PostgreSQL.
+"""Execution of plain SQL statements, with the same text for SQLite and PostgreSQL.
 
-A pipeline runs each statement once or twice and exits, so SQLAlchemy's cache of compiled expressions never helps it, and
-compiling takes longer than the database needs to answer. What every pipeline runs is therefore written out. Values are always
-bound: ``:name`` for one, ``IN :names`` for a collection. SQLite gives booleans back as numbers.
+A pipeline runs each statement once or twice and exits, so SQLAlchemy's compilation cache never helps, and compiling takes
+longer than the query itself. The statements that every pipeline runs are therefore written out. Values are always bound:
+``:name`` for one, ``IN :names`` for a collection. SQLite returns booleans as numbers.
 """
 
 from __future__ import annotations
@@ -17,34 +17,35 @@ if TYPE_CHECKING:
     from sqlalchemy.engine import Connection, CursorResult
 
 AnyConnection: TypeAlias = "Connection | sqlite3.Connection"
-"""Queries also run on the driver's own connection to a file, without SQLAlchemy (``plain_reading``)."""
+"""A SQLAlchemy connection, or a plain SQLite connection as used by ``sqlite_reader``."""
 
 _PARAMETER: Final = re.compile(r"(IN )?:(\w+)")
 _MARKS: Final = {"sqlite": "?", "postgresql": "%s"}
 
 
 def execute(connection: Connection, statement: str, /, **values: Any) -> CursorResult[*tuple[Any, ...]]:
-    """Run one statement. Values that it does not name are ignored."""
+    """Execute one statement with named parameters. Unused values are ignored."""
     return connection.exec_driver_sql(*_bound(connection.dialect.name, statement, values))
 
 
 def rows(connection: AnyConnection, statement: str, /, **values: Any) -> list[dict[str, Any]]:
-    """What a query finds, by the names of its columns."""
+    """Run a query and return its rows as dicts by column name."""
     names, found = _fetched(connection, statement, values)
     return [dict(zip(names, row, strict=True)) for row in found]
 
 
 def column(connection: AnyConnection, statement: str, /, **values: Any) -> list[Any]:
-    """The first column of what a query finds."""
+    """Run a query and return the values of its first column."""
     return [row[0] for row in tuples(connection, statement, **values)]
 
 
 def tuples(connection: AnyConnection, statement: str, /, **values: Any) -> Sequence[Any]:
-    """What a query finds, without the names of its columns."""
+    """Run a query and return its rows as tuples."""
     return _fetched(connection, statement, values)[1]
 
 
 def _fetched(connection: AnyConnection, statement: str, values: Mapping[str, Any]) -> tuple[list[str], Sequence[Any]]:
+    """Run a query and return its column names and its rows."""
     if isinstance(connection, sqlite3.Connection):
         cursor = connection.execute(*_bound("sqlite", statement, values))
         return [one[0] for one in cursor.description], cursor.fetchall()
@@ -53,15 +54,17 @@ def _fetched(connection: AnyConnection, statement: str, values: Mapping[str, Any
 
 
 def _bound(dialect: str, statement: str, values: Mapping[str, Any]) -> tuple[str, tuple[object, ...]]:
+    """Convert named parameters into the driver's placeholders, and return the statement with its positional values."""
     mark = _MARKS[dialect]
     bound: list[object] = []
 
     def bind(found: re.Match[str]) -> str:
+        """Return the SQL for one named parameter, and collect its values."""
         if not found[1]:
             bound.append(values[found[2]])
             return mark
         several = list(values[found[2]])
-        if dialect == "postgresql" and len(several) != 1:  # with an array, an index gives no order
+        if dialect == "postgresql" and len(several) != 1:  # an array would lose the index order
             bound.append(several)
             return f"= ANY({mark})"
         bound.extend(several)
@@ -71,15 +74,15 @@ def _bound(dialect: str, statement: str, values: Mapping[str, Any]) -> tuple[str
 
 
 def locking(connection: Connection, clause: str = "FOR UPDATE") -> str:
-    """The end of a query that locks its rows. In SQLite a writer has the whole file already."""
+    """Return the suffix that makes a query lock its rows. Empty for SQLite, where a writer locks the whole file."""
     return f" {clause}" if connection.dialect.name == "postgresql" else ""
 
 
 def insert(connection: Connection, table: Table, new: Sequence[Mapping[str, Any]]) -> None:
-    """Add rows that all have the same columns."""
+    """Insert rows that all have the same columns."""
     if not new:
         return
     columns = ", ".join(f'"{name}"' for name in new[0])
     marks = ", ".join([_MARKS[connection.dialect.name]] * len(new[0]))
-    statement = f"INSERT INTO {table.name} ({columns}) VALUES ({marks})"  # noqa: S608  # our own names
+    statement = f"INSERT INTO {table.name} ({columns}) VALUES ({marks})"  # noqa: S608  # constant names
     connection.exec_driver_sql(statement, [tuple(row[name] for name in new[0]) for row in new])

@@ -1,7 +1,7 @@
-"""Which runs struck alike, and at how many moments they did over the nights. Pure.
+"""Grouping of runs by injection window, and summaries of the offsets that recent nights have covered.
 
-Runs that all strike right after their baseline say nothing of other moments of a mesh's cycles. So they are compared with each
-other only, and those that are spread over a window with those of the same window.
+Runs that inject right after their baseline are no evidence about other points in a system's cycles. So they are only compared
+with each other, and runs with an injection window only with runs of the same window.
 """
 
 from __future__ import annotations
@@ -24,28 +24,30 @@ _FEWEST: Final = 2
 
 
 def window_of(run: PastRun) -> int:
-    """The length of the window in which it struck, in ns; 0: right after the baseline, as every run of older versions.
+    """Return the length of a run's injection window in ns, or 0 if it injected right after the baseline.
 
-    ``CHOSEN``: at a moment that somebody chose, as a search for the worst one does. Such runs are like no others.
+    Runs of older versions give 0 too. Returns ``FIXED_OFFSET`` if a user chose the offset, as a search for the worst one does.
+    Such runs are comparable with no others.
     """
     return CHOSEN if run.spread is None and run.moment is not None else run.spread or 0
 
 
 def windows_of(results: Iterable[PastScenario]) -> tuple[int, ...]:
-    """All windows in which runs of these results struck."""
+    """Return the distinct injection windows of these results' runs, sorted."""
     return tuple(sorted({window_of(run) for one in results for run in one.runs}))
 
 
 def struck_alike(results: Iterable[PastScenario], window: int) -> tuple[PastScenario, ...]:
-    """Results with those of their runs that struck in such a window; without the results that have none."""
+    """Return the results with only their runs that used this injection window, dropping results without such runs."""
     held = ((one, tuple(run for run in one.runs if window_of(run) == window)) for one in results)
     return tuple(structs.replace(one, runs=runs) if len(runs) < len(one.runs) else one for one, runs in held if runs)
 
 
 def struck_over_nights(results: Sequence[PastScenario], objective: str) -> Strikes | None:
-    """The newest strikes of all nights together, with the times of an objective; None where fewer than two were measured.
+    """Summarise the injection offsets of the newest runs of all nights, with the times of one objective.
 
-    It does not say whether the moment matters: a mesh that gets slower from night to night can look the same.
+    Returns None without an injection window, or if fewer than two times were measured. This does not show whether the offset
+    matters: a system that gets slower every night can look the same.
     """
     counting = [one for one in results if one.counts]
     window = next((found for one in counting for run in one.runs if (found := window_of(run)) != CHOSEN), 0)
@@ -66,7 +68,7 @@ def struck_over_nights(results: Sequence[PastScenario], objective: str) -> Strik
 
 
 def moments_told(results: Sequence[PastScenario]) -> str:
-    """At how many moments the nights struck, in the window of the newest run; empty where that is right after the baseline."""
+    """Describe how many offsets the results covered in the newest run's injection window. Empty if it has none."""
     counting = [one for one in results if one.counts]
     window = next((found for one in counting for run in one.runs if (found := window_of(run)) != CHOSEN), 0)
     struck = struck_alike(counting, window)

@@ -1,7 +1,8 @@
-"""The tables of the index, in SQLAlchemy Core. One schema for SQLite and PostgreSQL; ``migrations`` makes it.
+"""The tables of the index in SQLAlchemy Core, with one schema for SQLite and PostgreSQL.
 
-Instants and spans are whole nanoseconds. What is only ever read whole (tags, binaries, joined objectives) is JSON text; what is
-searched for has a column and an index. A result is one scenario in one invocation; its runs and their objectives hang on it.
+Times and durations are whole nanoseconds. Values that are only read whole, such as tags, binaries and combined objectives, are
+JSON text. Values that are searched have a column and an index. A result is one scenario in one invocation, and its runs and
+their objectives refer to it. ``migrations`` upgrades older schemas.
 """
 
 from __future__ import annotations
@@ -135,7 +136,7 @@ former_names: Final = Table(
     Column("scenario", Text, primary_key=True),
     Column("was", Text, nullable=False),
 )
-"""Of results of renamed scenarios: the id before."""
+"""The former scenario id for each result of a renamed scenario."""
 
 contexts: Final = Table(
     "contexts",
@@ -162,7 +163,7 @@ strikes: Final = Table(
     Column("moment", BigInteger),
     Column("spread", BigInteger),
 )
-"""When runs struck that did not strike right after their baseline."""
+"""The injection offset and window of each run that did not inject right after its baseline."""
 
 pruned_failures: Final = Table(
     "pruned_failures",
@@ -170,7 +171,7 @@ pruned_failures: Final = Table(
     Column("invocation", Text, primary_key=True),
     Column("failures", Text, nullable=False),
 )
-"""What is left of failures whose records were thrown away: results as JSON."""
+"""The failed results of pruned invocations, as JSON."""
 
 leases: Final = Table(
     "leases",
@@ -204,8 +205,10 @@ outbox: Final = Table(
     Index("ix_outbox_due", "state", "not_before", "position"),
     Index("ix_outbox_thread", "channel", "thread", "position"),
 )
-"""Actions and what became of them. ``position`` grows with the order of deciding. ``worker`` is at it until ``claimed_until``;
-afterwards that is when the last attempt surely had ended. ``revision`` counts the changes of a row.
+"""Notification actions and their delivery state.
+
+``position`` is the order in which they were queued. ``worker`` has claimed a row until ``claimed_until``, which afterwards is
+the time by which the last attempt had certainly ended. ``revision`` counts the changes of a row.
 """
 
 rates: Final = Table(
@@ -216,7 +219,10 @@ rates: Final = Table(
     Column("at", BigInteger, nullable=False),
     Column("closed_until", BigInteger, nullable=False),
 )
-"""What was sent where of late (``tokens``), for all workers. ``closed_until``: the channel itself asked for a pause."""
+"""The rate limit state (``tokens``) that all workers share.
+
+``closed_until``: the end of a pause that a channel requested.
+"""
 
 changes: Final = Table(
     "changes",
@@ -225,4 +231,4 @@ changes: Final = Table(
     Column("invocation", Text, nullable=False),
     Column("xact", BigInteger, index=True),
 )
-"""Which invocation was added, changed or thrown away, written by triggers. ``xact``: PostgreSQL's number of the transaction."""
+"""The invocations that were added, changed or removed, written by triggers. ``xact``: PostgreSQL's transaction id."""

@@ -1,7 +1,7 @@
-"""Histories on their way: push what a remote lacks, pull what it has more. Both only ever add, so order and repetition are
-harmless.
+"""Pushing a history to a remote and pulling from one. Both only add files, so order and repetition are harmless.
 
-What cannot be believed (altered, contradicting) is refused by name and the rest goes on: the caller is told, and ends non-zero.
+Altered or contradictory files are rejected by name while the rest is transferred. The caller reports them and exits with an
+error.
 """
 
 from __future__ import annotations
@@ -25,7 +25,10 @@ _BYTES_AT_ONCE: Final = 64 * 2**20
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Transferred:
-    """How many of each came to be there that were not (``logs``: of so many invocations). ``refused``: names, and why."""
+    """The numbers of items that a push or pull added. ``logs`` counts invocations with logs.
+
+    ``rejected``: the name of each rejected file, with the reason.
+    """
 
     invocations: int = 0
     marks: int = 0
@@ -36,9 +39,9 @@ class Transferred:
 
 
 def push(history: History, remote: FileStore) -> Transferred:
-    """Put the newest bundle of every invocation, every mark, and what people were told, where they are not yet.
+    """Upload the newest bundles, and the marks, logs, decisions and delivery records that the remote lacks.
 
-    Those that a restored index lacks go along: they may hold a failure. Raises HistoryProblem, UsageError.
+    Bundles that a restored index lacks are included, because they may hold a failure. Raises HistoryProblem or UsageError.
     """
     there = remote.names()
     bundles = frozenset((*unindexed_bundles(history, history.store), *history.bundles().values()))
@@ -59,7 +62,7 @@ def push(history: History, remote: FileStore) -> Transferred:
 
 
 def _beside(shelf: FileStore, bundles: frozenset[str]) -> Iterable[str]:
-    """Marks, decisions, and the logs of these bundles."""
+    """Yield the names of all marks and decisions, and of the log archives of these bundles."""
     for name in shelf.names():
         told = bundle_of_logs(name)
         if is_mark(name) or decided_at(name) is not None or (told is not None and told.name in bundles):
@@ -67,6 +70,7 @@ def _beside(shelf: FileStore, bundles: frozenset[str]) -> Iterable[str]:
 
 
 def _batches(shelf: FileStore, names: Iterable[str], refused: list[tuple[str, str]]) -> Iterator[dict[str, bytes]]:
+    """Read files in batches of limited size. Unreadable files are appended to ``rejected`` with the reason."""
     batch: dict[str, bytes] = {}
     for name in names:
         try:
@@ -81,10 +85,11 @@ def _batches(shelf: FileStore, names: Iterable[str], refused: list[tuple[str, st
 
 
 def pull(history: History, remote: FileStore, *, since: int = 0, documents: Documents = no_documents) -> Transferred:
-    """Take in what the remote has and the history does not, of invocations that began at ``since`` (wall-clock ns) or later;
-    and, of whatever age, marks, deliveries and decisions. Logs come with their bundle, once: pruned ones stay away.
+    """Import the files that a remote has and the history lacks.
 
-    Raises HistoryProblem where the remote cannot be listed.
+    Only invocations that started at or after ``since`` (ns since the epoch) are imported, but marks, deliveries and decisions
+    of any age. Logs are only imported together with their bundle, so pruned logs do not come back. Raises HistoryProblem if the
+    remote cannot be listed.
     """
     there = remote.names()
     new = sorted(there - _settled(history))
@@ -123,6 +128,7 @@ def pull(history: History, remote: FileStore, *, since: int = 0, documents: Docu
 
 
 def _brought(history: History, remote: FileStore, name: str, refused: list[tuple[str, str]]) -> bool:
+    """Import one log archive and return whether that succeeded. A failure is appended to ``rejected``."""
     try:
         history.add_logs(name, remote.read(name))
     except ChaosError as error:
@@ -132,7 +138,7 @@ def _brought(history: History, remote: FileStore, name: str, refused: list[tuple
 
 
 def _settled(history: History) -> frozenset[str]:
-    """Files that lie here, but for those that a writer put there and did not live to enter."""
+    """Return the names of the local files, except bundles that a crashed writer stored but never indexed."""
     known = history.bundles().keys()
     names = history.store.names()
     return frozenset(name for name in names if (told := parse_name(name)) is None or told.invocation in known)

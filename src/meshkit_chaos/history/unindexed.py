@@ -1,6 +1,6 @@
-"""What lies among the artifacts and is missing from the index.
+"""Detection of stored bundles and marks that are missing from the index.
 
-That is so after a restore, in a new database beside an old bucket, after a writer was killed, and while one writes.
+This happens after a restore, with a new database next to an old bucket, after a writer was killed, and during a write.
 """
 
 from __future__ import annotations
@@ -14,7 +14,10 @@ from meshkit_chaos.history.reading import IndexReader
 
 
 def unindexed_bundles(index: IndexReader, store: Store) -> list[str]:
-    """Their names, newest first; not what was pruned, nor earlier states of what is known. Raises HistoryProblem."""
+    """Return the names of the stored bundles that the index lacks, newest first. Raises HistoryProblem.
+
+    Pruned invocations, and earlier states of indexed ones, are left out.
+    """
     there, known = store.names("runs"), index.bundles()
     others = list(filter(None, map(parse_name, sorted(there.difference(known.values()), reverse=True))))
     pruned = index.pruned() - known.keys() if others else frozenset()
@@ -24,12 +27,13 @@ def unindexed_bundles(index: IndexReader, store: Store) -> list[str]:
 
 
 def unindexed_marks(index: IndexReader, store: Store) -> list[str]:
-    """Their names. Raises HistoryProblem."""
+    """Return the names of the stored invalidation marks that the index lacks. Raises HistoryProblem."""
     there, known = store.names("marks"), index.mark_ids()
     return sorted(name for name in there if (mark := mark_named(name)) and mark not in known)
 
 
 def _held_by(indexed: str | None, name: str, store: Store) -> bool:
+    """Return whether the indexed bundle contains all the evidence of the bundle ``name``."""
     try:
         return indexed is not None and goes_on(unpack(name, store.read(name)), unpack(indexed, store.read(indexed)))
     except HistoryProblem:

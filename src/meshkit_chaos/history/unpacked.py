@@ -1,4 +1,4 @@
-"""The evidence of one invocation, spread out for as long as somebody looks at it."""
+"""Temporary extraction of an invocation's bundle, so that its results can be read."""
 
 from __future__ import annotations
 
@@ -16,7 +16,10 @@ from meshkit_chaos.history.writing import bundle_of
 
 @contextlib.contextmanager
 def results_of(database: Database, shelf: FileStore, invocation: str) -> Iterator[Results | None]:
-    """None where the invocation is not known. Raises HistoryProblem where its bundle is gone or was altered."""
+    """Unpack an invocation's bundle into a temporary directory and yield its results, or None if it is unknown.
+
+    Raises HistoryProblem if the bundle is missing or was altered.
+    """
     with database.reading() as connection:
         name = bundle_of(connection, invocation)
     if name is None:

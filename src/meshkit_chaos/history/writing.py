@@ -1,6 +1,6 @@
-"""Changes to the index, each inside a transaction that the caller holds: all of it is there afterwards, or nothing.
+"""Locks and writes for the index, each made inside a transaction that the caller holds.
 
-``lock`` comes first: in PostgreSQL it keeps two writers of one thing apart; SQLite has only one writer anyway.
+Take the lock first. In PostgreSQL, it serialises the writers of one resource. SQLite has only one writer anyway.
 """
 
 from __future__ import annotations
@@ -26,23 +26,24 @@ from meshkit_chaos.slo.codec import encode
 
 
 def lock(connection: Connection, what: str) -> None:
-    """Let nobody else write the same thing until the transaction ends."""
+    """Take an exclusive advisory lock on ``key`` until the transaction ends. Does nothing on SQLite."""
     if connection.dialect.name == "postgresql":
         sql.execute(connection, "SELECT pg_advisory_xact_lock(hashtextextended(:what, 0))", what=what)
 
 
 def _share(connection: Connection, what: str) -> None:
+    """Take a shared advisory lock on ``key`` until the transaction ends. Does nothing on SQLite."""
     if connection.dialect.name == "postgresql":
         sql.execute(connection, "SELECT pg_advisory_xact_lock_shared(hashtextextended(:what, 0))", what=what)
 
 
 def share_files(connection: Connection) -> None:
-    """Let nobody take files away until the transaction ends: what it names is then seen by whoever does."""
+    """Prevent the removal of stored files until the transaction ends, so that a prune sees the files that it indexes."""
     _share(connection, _FILES)
 
 
 def hold_invocation(connection: Connection, invocation: str) -> None:
-    """``share_files``, ``share_marks`` and the invocation's ``lock``, in this order and in one trip."""
+    """Take the shared file lock, the shared mark lock and the invocation's own lock, in this order and one round trip."""
     if connection.dialect.name == "postgresql":
         locks = """SELECT pg_advisory_xact_lock_shared(hashtextextended(:files, 0)),
             pg_advisory_xact_lock_shared(hashtextextended(:marks, 0)), pg_advisory_xact_lock(hashtextextended(:name, 0))"""
@@ -50,26 +51,26 @@ def hold_invocation(connection: Connection, invocation: str) -> None:
 
 
 def hold_outbox(connection: Connection) -> int:
-    """Let nobody else add to the outbox until the transaction ends. Gives the database's time at which that began."""
+    """Lock the outbox until the transaction ends, and return the database's time in ns when the lock was acquired."""
     locked = " FROM pg_advisory_xact_lock(hashtextextended(:what, 0))" if connection.dialect.name == "postgresql" else ""
     return int(sql.execute(connection, NOW[connection.dialect.name] + locked, what="outbox").scalar_one())
 
 
 def own_files(connection: Connection) -> None:
-    """Let no transaction name files until this one ends."""
+    """Prevent other transactions from indexing stored files until this transaction ends."""
     lock(connection, _FILES)
 
 
 def share_marks(connection: Connection) -> None:
-    """Let nobody say anything of a run until the transaction ends. Comes before the lock of an invocation.
+    """Prevent new invalidation marks until the transaction ends. Take this before the lock of an invocation.
 
-    What is said of a run that is being written anew would change the row that goes, and be lost.
+    A mark on a run that is being rewritten would update the row that is being replaced, and be lost.
     """
     _share(connection, _MARKS)
 
 
 def own_marks(connection: Connection) -> None:
-    """Let nobody write or throw away an invocation until the transaction ends."""
+    """Take the mark lock exclusively, so that no invocation is written or pruned until the transaction ends."""
     lock(connection, _MARKS)
 
 
@@ -78,7 +79,7 @@ _MARKS: Final = "marks of runs"
 
 
 def bundle_of(connection: Connection, invocation: str) -> str | None:
-    """The name of the bundle that the index was made from; None where the invocation is not known."""
+    """Return the name of the bundle from which an invocation was indexed, or None if the invocation is unknown."""
     return sql.execute(connection, "SELECT bundle FROM invocations WHERE invocation = :name", name=invocation).scalar()
 
 
@@ -94,9 +95,10 @@ def put(
     bundle: str,
     documents: Mapping[str, tuple[str, int]] = MappingProxyType({}),
 ) -> None:
-    """Write an invocation, in place of what was known of it. ``documents``: the digest and the size of each, by its name.
+    """Write an invocation and its results into the index, replacing any earlier state.
 
-    Raises HistoryProblem where a run belongs to another invocation.
+    ``documents``: the digest and size of each derived document, by name. Raises HistoryProblem if a run belongs to another
+    invocation.
     """
     name, runs = invocation.invocation, [run for one in scenarios for run in one.runs]
     drop(connection, name)
@@ -119,7 +121,7 @@ def put(
 
 
 def _added_rows(connection: Connection, invocation: str, scenarios: Sequence[PastScenario]) -> batched.Rows:
-    """What older versions do not know of."""
+    """Return an invocation's rows for those optional tables that this user can write."""
     struck = [run for one in scenarios for run in one.runs if run.moment is not None]
     rows: batched.Rows = {
         t.former_names: [{"invocation": invocation, "scenario": one.scenario, "was": one.was} for one in scenarios if one.was],
@@ -132,6 +134,7 @@ def _added_rows(connection: Connection, invocation: str, scenarios: Sequence[Pas
 
 
 def _refuse_foreign(connection: Connection, runs: Collection[str]) -> None:
+    """Raise HistoryProblem if any of these runs already belongs to another invocation."""
     query = "SELECT run, (SELECT invocation FROM results WHERE result = runs.result) FROM runs WHERE run IN :runs"
     for run, invocation in sql.execute(connection, query, runs=runs).all():
         raise HistoryProblem(
@@ -141,19 +144,19 @@ def _refuse_foreign(connection: Connection, runs: Collection[str]) -> None:
 
 
 def _delete(connection: Connection, table: sa.Table, invocation: str) -> bool:
-    """Whether there was a row of it."""
-    statement = f"DELETE FROM {table.name} WHERE invocation = :name"  # noqa: S608  # our own table
+    """Delete an invocation's rows from one table, and return whether there were any."""
+    statement = f"DELETE FROM {table.name} WHERE invocation = :name"  # noqa: S608  # constant name
     return sql.execute(connection, statement, name=invocation).rowcount > 0
 
 
 def drop(connection: Connection, invocation: str) -> None:
-    """Forget an invocation with all that hangs on it."""
+    """Delete an invocation from the index, with all rows that depend on it."""
     tables = [*(table for table in _BESIDES if additions.writable(connection, table)), t.invocations]
     batched.delete(connection, tables, invocation=invocation)
 
 
 def drop_left_over(connection: Connection) -> None:
-    """Forget what is known besides of invocations that an older version threw away: it does not know of that."""
+    """Delete the rows in optional tables whose invocation was pruned by an older version that does not know them."""
     for table in _BESIDES:
         if additions.writable(connection, table):
             gone = table.c.invocation.not_in(sa.select(t.invocations.c.invocation))
@@ -164,7 +167,7 @@ _BESIDES: Final = (t.former_names, t.strikes, t.contexts)
 
 
 def prune(connection: Connection, invocation: str, *, at: int, failures: Sequence[PastScenario] = ()) -> None:
-    """Forget it, and remember that it is to stay forgotten: a pull does not bring it back. What failed is remembered, too."""
+    """Delete an invocation and record it as pruned, so that a pull does not restore it. Its failures are kept."""
     drop(connection, invocation)
     if was_pruned(connection, invocation):
         return
@@ -176,13 +179,13 @@ def prune(connection: Connection, invocation: str, *, at: int, failures: Sequenc
 
 
 def unprune(connection: Connection, invocation: str) -> None:
-    """It was brought by hand, so it is wanted again."""
+    """Remove the record that an invocation was pruned, because a user imported it again."""
     if _delete(connection, t.pruned, invocation) and additions.writable(connection, t.pruned_failures):
         _delete(connection, t.pruned_failures, invocation)
 
 
 def put_mark(connection: Connection, mark: Mark) -> bool:
-    """Keep a mark and let it take effect; whether it is new."""
+    """Store an invalidation mark and apply it to its run. Returns whether the mark is new."""
     own_marks(connection)
     if connection.execute(sa.select(t.marks.c.run).where(t.marks.c.mark == mark.mark)).scalar() is not None:
         return False
@@ -192,9 +195,9 @@ def put_mark(connection: Connection, mark: Mark) -> bool:
 
 
 def put_delivery(connection: Connection, delivery: DeliveryRecord) -> bool:
-    """Keep what became of an action, unless more is known of it; whether something changed. Nobody is at the row then.
+    """Write a delivery record to the outbox unless a later state is stored, and return whether anything changed.
 
-    Needs ``hold_outbox``.
+    A written row is not claimed by any worker. The caller must hold ``lock_outbox``.
     """
     query = sa.select(t.outbox).where(t.outbox.c.key == delivery.key).with_for_update()
     row = connection.execute(query).mappings().first()
@@ -209,7 +212,7 @@ def put_delivery(connection: Connection, delivery: DeliveryRecord) -> bool:
 
 
 def apply_marks(connection: Connection, runs: Collection[str]) -> None:
-    """Let the newest mark of each of these runs hold, and each of their results not count that holds an invalid run."""
+    """Apply the newest mark of each run, and flag each result that contains an invalid run as invalidated."""
     query = "SELECT run, counts, reason FROM marks WHERE run IN :runs ORDER BY at, mark"
     newest = {mark["run"]: mark for some in batches(list(runs)) for mark in sql.rows(connection, query, runs=some)}
     for run, mark in newest.items():

@@ -1,4 +1,7 @@
-"""Samples and what a journal says → what an indicator was in each round. The engine and the judge both ask here. Pure."""
+"""Evaluation of indicators: whether each round was good, bad or unknown, given the samples and the journal.
+
+Live runs and the later evaluation of their records both use this package.
+"""
 
 from meshkit_chaos.indicators.facts import Facts
 from meshkit_chaos.indicators.following import Follower, IndicatorPoint, Sampled

@@ -1,4 +1,4 @@
-"""One evaluation of a state indicator at one instant: a query against its band, or an alert expression."""
+"""Assessment of a state indicator at one time: a query against its threshold, or an alert expression."""
 
 from __future__ import annotations
 
@@ -23,13 +23,15 @@ _NEED_SAMPLES: Final = RANGE_FUNCTIONS - ABSENCE_TESTS
 
 
 class Assessment(Struct, frozen=True):
+    """An indicator's state (good, bad or unknown) at one time, with its value and the reason."""
+
     state: Goodness
     value: float | None = None
     reason: str = ""
 
 
 class Assessor:
-    """Assesses one indicator. The value of an alert is the number of series that its expression returns."""
+    """An evaluator of one indicator's state. The value of an alert is the number of series that it returns."""
 
     def __init__(self, indicator: Indicator, evaluator: Evaluator) -> None:
         self._indicator, self._evaluator = indicator, evaluator
@@ -40,12 +42,14 @@ class Assessor:
         self._numeric = [node for node in walk(root) if isinstance(node, Selector) and id(node) not in presence_only]
 
     def at(self, storage: Storage, at_ns: int, corrections: Corrections | None = None) -> Assessment:
+        """Return whether the indicator is good, bad or unknown at a time. An evaluation error gives unknown."""
         try:
             return (self._alert if self._indicator.alert else self._number)(storage, at_ns, corrections)
         except EvaluationError as error:
             return Assessment("unknown", reason=f"the query cannot be evaluated: {error}")
 
     def _number(self, storage: Storage, at_ns: int, corrections: Corrections | None) -> Assessment:
+        """Compare the query's value with the threshold. The state is unknown, with the cause, if there is no value."""
         value = self._evaluator.number(storage, at_ns, skip_nan=self._skip, corrections=corrections)
         if not isinstance(value, NoData):
             return Assessment(self._indicator.band.assess(value), value)
@@ -54,6 +58,7 @@ class Assessor:
         return Assessment("unknown", reason=f"{value.reason}: {causes[0]}" if causes else value.reason)
 
     def _alert(self, storage: Storage, at_ns: int, corrections: Corrections | None) -> Assessment:
+        """Assess an alert: bad if it fires, unknown if missing data or NaN could keep it from firing, and otherwise good."""
         evaluator = self._evaluator
         if firing := evaluator.part(evaluator.query.root, storage, at_ns, corrections):
             return Assessment("bad", float(len(firing)), _firing(firing) + self._unmatched(storage, at_ns))
@@ -65,11 +70,12 @@ class Assessor:
         return Assessment("good", 0.0)
 
     def _gaps(self, storage: Storage, at_ns: int, corrections: Corrections | None) -> list[str]:
+        """Return a reason for each part of the query that is empty because data is missing."""
         causes = (why_empty(self._evaluator, part, storage, at_ns, corrections) for part in self._measurements)
         return list(filter(None, causes))
 
     def _reads_anything(self, storage: Storage, at_ns: int, corrections: Corrections | None) -> bool:
-        """Whether the only gaps are series that do not exist, while some other series that the query reads does."""
+        """Return whether the only gaps are series that do not exist, while some other series of the query does."""
         evaluator = self._evaluator
         absent = {
             selector
@@ -82,7 +88,10 @@ class Assessor:
         return enough and 0 < len(absent) < len(evaluator.selections)
 
     def _exported_nan(self, storage: Storage, at_ns: int) -> str:
-        """A comparison drops a NaN sample, so the alert would not notice if that member were unhealthy."""
+        """Name a series whose current value is NaN; empty if there is none.
+
+        A comparison drops a NaN sample, so the alert would not notice if that member were unhealthy.
+        """
         for selector in self._numeric:
             for labels, series in self._evaluator.selections[selector].of(storage):
                 newest = latest(series, at_ns - selector.offset_ns, self._evaluator.settings)
@@ -102,25 +111,27 @@ class Assessor:
 
 
 def _firing(samples: Sequence[Sample]) -> str:
+    """Return a sentence that lists the first few series for which an alert fires."""
     shown = [f"{show(labels)} = {value:g}" if labels else f"the value {value:g}" for labels, value in sorted(samples)]
     more = f" and {len(shown) - _MOST_SHOWN} more" if len(shown) > _MOST_SHOWN else ""
     return f"the alert fires for {', '.join(shown[:_MOST_SHOWN])}{more}"
 
 
 def fires_despite_silence(query: Query) -> bool:
-    """Whether an alert that fires is right even though a member could not be scraped.
+    """Return whether a firing alert can be trusted even though a member could not be scraped.
 
-    That holds if the alert is about scrapes (``up``), or if it looks at each instance separately.
+    That holds if the alert is about scrapes (``up``), or if it evaluates each instance separately.
     """
     return all(selector.metric == "up" for selector in query.selectors) or not combines_members(query)
 
 
 def combines_members(query: Query) -> bool:
-    """Whether a value of the result can depend on more than one member."""
+    """Return whether a value in the query's result can depend on more than one member."""
     return any(map(_spans_members, walk(query.root)))
 
 
 def _spans_members(node: Node) -> bool:
+    """Return whether this operation, apart from its operands, combines the series of several members."""
     match node:
         case Aggregation():
             keeps_instances = not {"instance", "member"}.isdisjoint(node.labels) if node.by else "instance" not in node.labels

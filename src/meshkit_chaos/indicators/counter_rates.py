@@ -1,4 +1,4 @@
-"""Bounds of a counter's increase within one sampling interval, when its samples are not exactly one interval apart. Pure."""
+"""Bounds on a counter's increase within one sampling interval, when its samples are not exactly one interval apart."""
 
 from __future__ import annotations
 
@@ -9,17 +9,17 @@ from typing import Final, NamedTuple
 _JITTER: Final = 0.05
 """Two samples count as one interval apart if they are within this share of it."""
 _NEARLY_WHOLE: Final = 0.8
-"""A counter that stands still for this share of an interval counts as standing still."""
+"""The share of an interval for which a counter must be unchanged to count as unchanged throughout."""
 _LONG_STEP: Final = 1.5
-"""Between samples that are more intervals apart, the counter may have stood still for a whole interval."""
+"""The distance between samples, in intervals, above which a counter may have been unchanged for a whole interval."""
 _MOST_STEPS: Final = 12
-"""A probe runs up to ten times in one interval."""
+"""The number of recent increases to keep. A probe runs up to ten times in one interval."""
 
 
 class PerInterval(NamedTuple):
-    """Bounds of the increase within one sampling interval, where samples came late or were missed.
+    """Bounds on a counter's increase within one sampling interval, when samples were late or missing.
 
-    Some interval had at least ``mean``.
+    The increase was at least ``mean`` in some interval.
     """
 
     least: float
@@ -28,7 +28,7 @@ class PerInterval(NamedTuple):
 
 
 class Staggered(NamedTuple):
-    """Where a server scrapes members at different times: the bounds of their sum within one and the same interval.
+    """Bounds on the members' total increase within one interval, when a server scrapes them at different times.
 
     ``alone`` is the largest increase of a single series, which needs no sum.
     """
@@ -39,7 +39,7 @@ class Staggered(NamedTuple):
 
 
 class Rise(NamedTuple):
-    """An increase, and the bounds of the time that it covers, in intervals."""
+    """A counter's increase, with the shortest and longest time that it may cover, in intervals."""
 
     amount: float
     shortest: float = 1
@@ -47,7 +47,7 @@ class Rise(NamedTuple):
 
 
 class Read(NamedTuple):
-    """Between which instants a request reached a member, and how long the member ``took`` to answer it, in ns.
+    """The earliest and latest time at which a request reached a member, and how long the response ``took``, in ns.
 
     A member that becomes slower may read its counters later, so a change of ``took`` makes the length of a step uncertain.
     """
@@ -58,7 +58,7 @@ class Read(NamedTuple):
 
 
 def recent_rises(amount: float, earlier: Read, later: Read, before: tuple[Rise, ...], *, every: int) -> tuple[Rise, ...]:
-    """The rise between two reads, followed by the rises ``before`` if it covers less than an interval of ``every`` ns."""
+    """Return the increase between two reads, followed by those ``before`` if it covers less than ``every`` ns."""
     slower = later.took - earlier.took
     shortest = max(0, later.earliest - earlier.latest + min(0, slower)) / every
     longest = (later.latest - earlier.earliest + max(0, slower)) / every
@@ -66,7 +66,10 @@ def recent_rises(amount: float, earlier: Read, later: Read, before: tuple[Rise, 
 
 
 def per_interval(recent: tuple[Rise, ...]) -> PerInterval:
-    """A late sample makes one step too long and the next one too short, which lacks the end of the step before."""
+    """Return bounds on a counter's increase within one interval, given its recent increases, newest first.
+
+    A late sample makes one step too long and the next too short, so the short step lacks the end of the previous one.
+    """
     rise, shortest, longest = recent[0]
     if not rise and shortest >= _NEARLY_WHOLE:
         return PerInterval(0, 0, 0)
@@ -80,9 +83,10 @@ def per_interval(recent: tuple[Rise, ...]) -> PerInterval:
 
 
 def staggered(series: Sequence[tuple[int, tuple[Rise, ...], float]], *, every: int) -> Staggered | None:
-    """Each series is the time of its sample, its recent rises, and the increase before the newest. None if they are in step.
+    """Return bounds on the total increase of series that were scraped at different times; None if they are in step.
 
-    The interval is that of the member scraped longest ago. In it, a later one rose by between its last two increases.
+    Each item holds a series' sample time, its recent increases, and the increase before the newest. The interval is that of the
+    member scraped longest ago. In that interval, a member scraped later rose by an amount between its last two increases.
     """
     together = min((sampled for sampled, _, _ in series), default=0) + _JITTER * every
     if all(sampled <= together for sampled, _, _ in series):

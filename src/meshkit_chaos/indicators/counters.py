@@ -1,10 +1,10 @@
-"""How much counters rose between rounds: a plain counter selector → one span for each two neighbouring rounds.
+"""The increase of counters between consecutive rounds, for event indicators.
 
-Counters are followed series by series, so that a member which a fault took away does not read as a drop. What a reset may have
-lost makes a span doubtful: its rise is then a lower bound. Refuses nothing; what cannot be known has no increase but a reason.
+Counters are tracked per series, so that a member that a fault stopped does not look like a decrease. If a reset may have lost
+counts, the increase is only a lower bound. Nothing raises: an increase that cannot be determined is None, with a reason.
 
-Where a server scrapes, a round has news of some members only. The last rise of each other one stands until its next sample: no
-news is not an increase of 0.
+With an external server, a round has new samples for only some members. The last increase of each other member applies until its
+next sample, because no new sample does not mean an increase of 0.
 """
 
 from __future__ import annotations
@@ -39,9 +39,9 @@ _Spans = tuple[tuple[int, int], ...]
 
 
 class CounterSpan(Struct, frozen=True, kw_only=True):
-    """The time between two rounds. ``increase`` is None where it is not known, and ``reason`` says why.
+    """The counters' total increase between two rounds. If it is unknown, ``increase`` is None and ``reason`` is set.
 
-    ``doubt``: why more than ``increase`` may have happened. ``rose``: the spans in which the increase can have happened.
+    ``doubt`` is why the true increase may be larger. ``rose`` holds the time ranges in which the increase can have happened.
     """
 
     tick: int
@@ -56,7 +56,7 @@ class CounterSpan(Struct, frozen=True, kw_only=True):
 
 
 class _Step(Struct, frozen=True):
-    """What one series did between its last two samples. ``recent``: this rise and those before, to fill one interval."""
+    """The increase of one series between its last two samples. ``recent`` adds earlier ones to fill one interval."""
 
     rise: float
     doubt: str
@@ -66,9 +66,10 @@ class _Step(Struct, frozen=True):
 
 
 class _Seen(Struct, frozen=True):
-    """A series when it was last there. ``sampled``: its sample's own instant; ``since``: the oldest that it can be of.
+    """The last observation of a counter series.
 
-    ``unbroken_since``: when it last appeared or dropped.
+    ``sampled`` is the sample's timestamp, and ``since`` is the earliest time that its value can be from. ``unbroken_since`` is
+    when the series last appeared or decreased.
     """
 
     value: float
@@ -80,7 +81,10 @@ class _Seen(Struct, frozen=True):
 
 
 class _Look(Struct, frozen=True):
-    """What one round gave: the counters by series, or why they are not known. ``lack``: which of them is missing."""
+    """The counter values of one round by series, or the ``reason`` why they are unknown.
+
+    ``held`` names the members that a fault made unavailable, and ``lack`` describes an expected counter that is missing.
+    """
 
     round: Round
     values: dict[Labels, float]
@@ -90,9 +94,9 @@ class _Look(Struct, frozen=True):
 
 
 class Counters:
-    """Followed round by round, oldest first.
+    """A tracker of counter increases from round to round, oldest first. ``every`` is the interval in ns.
 
-    Without ``attendance`` a counter that is gone although its member answers is left out. ``every``: ns between rounds.
+    Without ``exports``, a counter that disappears although its member responds is ignored.
     """
 
     def __init__(self, evaluator: Evaluator, attendance: Attendance | None, *, every: int) -> None:
@@ -103,7 +107,10 @@ class Counters:
         self._selections = {selection: one.offset_ns for one, selection in evaluator.selections.items()}
 
     def at(self, storage: Storage, a_round: Round, facts: Facts, *, since: int) -> CounterSpan | None:
-        """The span that ends with a round; None for the first one. ``since``: the oldest instant that its values can be of."""
+        """Process the next round, and return the increase since the previous one; None for the first round.
+
+        ``since`` is the earliest time that the round's values can be from.
+        """
         later = _look(storage, self._evaluator, a_round, facts.windows)
         if self._attendance is not None:
             later = replace(later, lack=self._attendance.lack(storage, a_round, facts))
@@ -128,7 +135,7 @@ class Counters:
         return replace(_span(earlier, later, steps), staggered=staggered(rises, every=self._every))
 
     def _instants(self, storage: Storage, tick: int) -> dict[Labels, int]:
-        """Of the newest sample of each series."""
+        """Return the timestamp of each series' newest sample at ``tick``."""
         return {
             series.labels: newest[0]
             for selection, offset in self._selections.items()
@@ -137,7 +144,7 @@ class Counters:
         }
 
     def _followed(self, labels: Labels, later: _Look, facts: Facts) -> bool:
-        """Whether a series was there in the round before, and no restart that left no trace in it has ended since."""
+        """Return whether a series was present in the previous round, and no undetected restart has ended since."""
         if self._earlier is None or labels not in self._earlier.values:
             return False
         last, end = self._last[labels], later.round.end
@@ -146,7 +153,7 @@ class Counters:
         return not last.value or label(labels, "member") not in restarted_during(unnoticed, last.since, end)
 
     def _step(self, labels: Labels, later: _Look, facts: Facts, read: Read, *, followed: bool) -> _Step | None:
-        """None where there is nothing to compare a new sample with."""
+        """Return the increase of one series since its previous sample; None if there is nothing to compare with."""
         earlier, last = self._earlier, self._last.get(labels)
         if earlier is None or (earlier.reason and last is None):
             return None
@@ -162,7 +169,10 @@ class Counters:
 
 
 def _read_at(a_round: Round, sampled: int, durations: SeriesLike | None) -> Read:
-    """Our own samples bear the time of the tick, and a server's the time at which its scrape began."""
+    """Return when a sample was read from its member, and how long that took.
+
+    Directly scraped samples have the time of the tick, and a server's samples have the start time of its scrape.
+    """
     if sampled == a_round.tick <= a_round.start:
         return Read(a_round.start, a_round.start + a_round.stalled, a_round.took)
     found = latest(durations, sampled, EvaluationSettings()) if durations is not None else None
@@ -171,15 +181,15 @@ def _read_at(a_round: Round, sampled: int, durations: SeriesLike | None) -> Read
 
 
 def _stops(window: FaultWindow) -> bool:
-    """Whether a fault always stops its members. Others, such as a clock jump, only start one again if it crashed."""
+    """Return whether a fault always stops its members. Others, such as a clock jump, restart one only if it crashed."""
     return window.fault in CATALOGUE and CATALOGUE[window.fault].silences
 
 
 def _counting(member: str, since: int, until: int, windows: tuple[FaultWindow, ...], *, kept: bool) -> _Spans:
-    """When a member that was not seen between two instants can have counted what it reports now.
+    """Return the time ranges in which a member can have incremented a counter while it was not observed.
 
-    A new process counts from its start. A paused one also reports what it counted between its last scrape and the pause,
-    and so does one that may have ``kept`` its counter over a restart.
+    A new process counts from its start. A paused one also reports what it counted between its last scrape and the pause, and so
+    does one that may have kept its counter across a restart (``counter_kept``).
     """
     for window in windows:
         if member not in window.members or not window.silences or not since <= window.intended <= until:
@@ -194,6 +204,7 @@ def _counting(member: str, since: int, until: int, windows: tuple[FaultWindow, .
 
 
 def _look(storage: Storage, evaluator: Evaluator, a_round: Round, windows: tuple[FaultWindow, ...]) -> _Look:
+    """Evaluate the counter query in one round, and return the values by series or the reason why they are unknown."""
     held = absent_in(windows, a_round)
     if reason := silence(a_round, held):
         return _Look(a_round, {}, reason, held)
@@ -208,12 +219,13 @@ def _look(storage: Storage, evaluator: Evaluator, a_round: Round, windows: tuple
     if not samples:
         cause = why_empty(evaluator, evaluator.query.root, storage, a_round.tick)
         return _Look(a_round, {}, f"the query returned nothing: {cause}", held)
-    # Only the stored labels say which member a counter belongs to.
+    # Only the stored labels identify the member that a counter belongs to.
     stored = {labels: series.labels for selection in evaluator.selections.values() for labels, series in selection.of(storage)}
     return _Look(a_round, {stored.get(labels, labels): value for labels, value in samples}, "", held)
 
 
 def _span(earlier: _Look, later: _Look, steps: list[_Step]) -> CounterSpan:
+    """Sum the increases of all series between two rounds, and collect the reasons why the sum may be too low."""
     start, end = earlier.round.start, later.round.end
     if reason := later.reason or earlier.reason:
         return CounterSpan(tick=later.round.tick, start=start, end=end, increase=None, reason=reason)
@@ -237,7 +249,10 @@ def _span(earlier: _Look, later: _Look, steps: list[_Step]) -> CounterSpan:
 def _rise(
     labels: Labels, now: float, last: _Seen | None, later: _Look, windows: tuple[FaultWindow, ...], *, present: bool
 ) -> tuple[float, str]:
-    """By how much one series rose since it was last seen, and what makes that doubtful. ``present``: in the earlier round."""
+    """Return how much one series rose since it was last seen, and why that is uncertain (empty if it is not).
+
+    ``continuous`` is true if the series was present in the previous round.
+    """
     if last is None:
         return now, ""  # counters are often created with their first event
     before, seen = last.value, last.since
@@ -248,10 +263,11 @@ def _rise(
     if 0 < before <= now:
         return now - before, f"{member} was restarted, and its counter went from {before:g} to {now:g}, or from 0 to {now:g}"
     if member in held_during(windows, seen, end):
-        return now, ""  # the fault took the process: a new one counts from zero
+        return now, ""  # the fault restarted the process, so it counts from zero
     return now, f"the counter of {member or 'the system'} was reset from {before:g} to {now:g}"
 
 
 def _vanished(labels: Labels, held: frozenset[str]) -> str:
+    """Return a message that a counter disappeared; empty if a fault made its member unavailable."""
     member = label(labels, "member")
     return "" if member in held else f"a counter of {member or 'the system'} disappeared"

@@ -1,7 +1,7 @@
-"""Several scrape targets under one member's name, such as pods of the same name in staging and in production.
+"""Detection of several scrape targets with one member's name, such as pods in both staging and production.
 
-Nothing in the record says which of them is the member, so a query that can read both is unknown until a matcher picks one. A
-target that replaces another (a pod with a new address) is no duplicate, nor is another exporter on the same host.
+The record does not show which of them is the member, so a query that can read both is unknown until a matcher selects one. A
+target that replaces another (a pod with a new address) is not a duplicate, nor is another exporter on the same host.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ _Target = dict[str, str]
 
 
 class DuplicateTargets:
-    """Follows one query round by round. Duplicates are remembered, because a fault may take one of them down."""
+    """A detector of duplicate scrape targets for one query. It remembers them, because a fault may stop one."""
 
     def __init__(self, evaluator: Evaluator) -> None:
         self._evaluator = evaluator
@@ -30,7 +30,7 @@ class DuplicateTargets:
         self._reason = ""
 
     def reason(self, storage: Storage, at_ns: int) -> str:
-        """Which targets the query mixes up and how to select one; empty if there are none."""
+        """Describe which targets the query mixes up and how to select one; empty if there are none."""
         if self._reason:
             return self._reason
         self._find_concurrent(storage.named("up"), at_ns)
@@ -46,6 +46,7 @@ class DuplicateTargets:
         return self._reason
 
     def _find_concurrent(self, ups: Sequence[SeriesLike], at_ns: int) -> None:
+        """Record the pairs of targets with one member's name that are being scraped concurrently."""
         if len(ups) != self._targets:
             by_member: dict[str, list[int]] = {}
             for place, up in enumerate(ups):
@@ -59,6 +60,7 @@ class DuplicateTargets:
             self._concurrent.append((_target(first), _target(second)))
 
     def _conflicts(self, selected: dict[Selector, list[Labels]]) -> Iterator[str]:
+        """Yield a message for each pair of concurrent targets that a selector can read from both."""
         for one, other in self._concurrent:
             for selector, series in selected.items():
                 members = _members(series, one) & _members(series, other)
@@ -69,16 +71,18 @@ class DuplicateTargets:
                     yield _explained(min(members), one, other)
 
     def _allows(self, selector: Selector, target: _Target) -> bool:
+        """Return whether a target passes the selector's matchers on the labels that the target has."""
         labels = tuple(sorted(target.items()))
         return all(self._evaluator.view.accepts(one, labels) for one in selector.matchers if one.name in target)
 
 
 def _target(up: Labels) -> _Target:
+    """Return the labels of an ``up`` series without the metric name."""
     return {name: value for name, value in up if name != "__name__"}
 
 
 def _overlap(one: SeriesLike, other: SeriesLike, at_ns: int) -> bool:
-    """Whether the last two scrapes of each target succeeded, and the two targets were scraped in turn."""
+    """Return whether the last two scrapes in each ``up`` series succeeded, and the two pairs overlap in time."""
     spans = []
     for up in (one, other):
         end = bisect_right(up.times, at_ns)
@@ -89,18 +93,18 @@ def _overlap(one: SeriesLike, other: SeriesLike, at_ns: int) -> bool:
 
 
 def _members(series: Sequence[Labels], target: _Target) -> set[str]:
-    """The members of which a target supplies series."""
+    """Return the members for which a target supplies any of the series."""
     return {label(labels, "member") for labels in series if target.items() <= set(labels)} - {""}
 
 
 def _differing(one: _Target, other: _Target) -> list[str]:
-    """The labels that tell two targets apart, the most useful for a matcher first."""
+    """Return the labels that distinguish two targets, the most useful for a matcher first."""
     names = (name for name in {*one, *other} if one.get(name) != other.get(name))
     return sorted(names, key=lambda name: (name in _PORT_LABELS, name not in {"namespace", "cluster", "job"}, name))
 
 
 def _are_twins(one: _Target, other: _Target) -> bool:
-    """Whether both are the same kind of target, rather than two exporters of one member."""
+    """Return whether two targets are the same kind of target, rather than two exporters of one member."""
     if "member" not in one or one.get("job") != other.get("job"):
         return False
     hosts = {target.get("instance", "").rsplit(":", 1)[0] for target in (one, other)}
@@ -108,6 +112,7 @@ def _are_twins(one: _Target, other: _Target) -> bool:
 
 
 def _explained(member: str, one: _Target, other: _Target) -> str:
+    """Return a message that shows two targets with one member's name, and how to select one."""
     differing = _differing(one, other)
     first, second = (", ".join(f'{name}="{target.get(name, "")}"' for name in differing) for target in (one, other))
     return (

@@ -1,7 +1,7 @@
-"""What a journal says that rounds are judged by: which faults were in force, when the baseline was, what sources are.
+"""The facts from a journal that indicator evaluation needs: fault windows, the baseline and source settings.
 
-Takes entries one by one, while a run goes on or long after it. What they say of a round is the same in both cases, once the
-round is over: what is written later is of later instants.
+Entries can be added during a run or afterwards. The facts about a finished round are the same in both cases, because later
+entries describe later times.
 """
 
 from __future__ import annotations
@@ -24,10 +24,11 @@ _ADDRESS: Final = re.compile(r"[a-z]+://(?:[^/@]*@)?([^/?#]+)", re.IGNORECASE)
 
 
 class Facts:
-    """``baseline``: from when to when what members export shows what is normal, which is until the first fault.
+    """The facts that a run's journal provides for evaluating indicators, built up entry by entry.
 
-    ``scrape_every``: the scrape interval in ns. ``scrape_config``: what a Prometheus would have labelled the members with.
-    ``had_a_past``: the mesh was up before the run.
+    ``baseline`` is the period before the first fault, which shows what the members normally export. ``scrape_every`` is the
+    scrape interval in ns. ``scrape_config`` holds the labels that a Prometheus would have given the members. ``had_a_past`` is
+    true if the system under test was already running before the run.
     """
 
     def __init__(self, entries: Iterable[ev.Entry] = ()) -> None:
@@ -43,12 +44,13 @@ class Facts:
             self.add(entry)
 
     def add(self, entry: ev.Entry) -> None:
+        """Update the facts with one journal entry."""
         begun, ended = self.baseline
         match entry.event:
             case ev.PhaseEntered(phase="baseline") if begun == _NEVER:
                 self.baseline = (entry.t, ended)
             case ev.PhaseEntered(phase="baseline"):
-                pass  # it begins anew where it was not steady; what members export is normal in all of them
+                pass  # a restarted baseline keeps its first start time
             case ev.PhaseEntered() | ev.FaultIntended() if begun != _NEVER:
                 self.baseline = (begun, min(ended, entry.t))
             case ev.SourceDescribed() as described:
@@ -66,20 +68,20 @@ class Facts:
             self.windows = tuple(self._windows.values())
 
     def settings(self, source: str) -> EvaluationSettings:
-        """How the source's server evaluates; our own scraping evaluates as Prometheus 3 does."""
+        """Return the PromQL settings of a source's server. Direct scrapes are evaluated as in Prometheus 3."""
         described = self._described.get(source)
         if described is None:
             return EvaluationSettings(epoch_ns=self._epoch)
         return EvaluationSettings(range_boundaries=described.range_boundaries, epoch_ns=self._epoch + described.offset)
 
     def server_every(self, source: str) -> int | None:
-        """How often a server that others run scrapes and evaluates its rules, in ns; None where we scrape by ourselves."""
+        """Return an external server's scrape and rule interval in ns; None if the source is sampled directly."""
         described = self._described.get(source)
         return None if described is None else described.every
 
 
 def _addresses(members: Iterable[ev.MemberUp]) -> dict[str, str]:
-    """The host and port of each member's metrics page, unless members share them."""
+    """Return the host and port of each member's metrics page, omitting addresses that members share."""
     found = {member.name: match[1] for member in members if (match := _ADDRESS.match(member.metrics))}
     uses = Counter(found.values())
     return {name: address for name, address in found.items() if uses[address] == 1}

@@ -1,10 +1,9 @@
-"""One indicator, followed round by round: each is good, bad or unknown, with the reason.
+"""Round-by-round evaluation of one indicator as good, bad or unknown, with the reason.
 
-Takes what was sampled, a round of the indicator's source, and the facts of the journal. Whoever asks while a run goes on, and
-whoever asks of its record, hears the same of each round. A round in which a member's scrape failed is unknown, unless a fault
-held that member: then its absence is a fact. So is one in which a free member answers and leaves out what it exported in the
-baseline. NaN (even of one series that an aggregation would skip), infinities, several series and no series at all are unknown
-too, never good. Refuses nothing: a query that cannot be evaluated gives unknown points.
+A round gives the same result during a run as it does later from the record. It is unknown if a member's scrape failed, unless a
+fault made that member unavailable. It is also unknown if an unaffected member responds but omits a metric that it exported in
+the baseline. NaN (even in one series that an aggregation would skip), infinities, several series and an empty result are
+unknown too, never good. Nothing raises: a query that cannot be evaluated gives unknown points.
 """
 
 from __future__ import annotations
@@ -35,17 +34,19 @@ from meshkit_chaos.promql.label_view import PrometheusView
 from meshkit_chaos.slo import Band, Duration, Goodness, Indicator, Probe
 
 _MISSED_ROUNDS: Final = 3
-"""So many rounds of a probe may be missing, beyond its time-out, before its last one no longer says what is."""
+"""The number of rounds that a probe may miss, beyond its timeout, before its last result is out of date."""
 
 
 class IndicatorPoint(Struct, frozen=True, kw_only=True):
-    """One round of one indicator (of an event indicator: the span from the round before), in monotonic ns.
+    """An indicator's state in one round or, for an event indicator, since the previous round.
 
-    ``tick`` is when the round was due, ``start`` when its first request left (for a span: that of the earlier round; where the
-    query reads other sources too: that of their rounds), ``end`` when its last answer came. ``value`` is the query's value, for
-    a span the increase of the counter. ``reason`` says why a point is unknown, or what made it bad.
-    ``lost``: it is unknown because a probe had trouble in the instrument. ``rose``: when the increase can have happened that
-    made a span bad.
+    Times are monotonic ns. ``tick`` is when the round was due, and ``end`` is when its last response arrived. ``start`` is when
+    its first request was sent, or that of the previous round for an event indicator, or of the other sources' rounds if the
+    query reads any.
+
+    ``value`` is the query's value, or the counter's increase. ``reason`` explains an unknown or bad state. ``lost`` is true if
+    the state is unknown because the probe itself failed. ``rose`` holds the time ranges in which a bad increase can have
+    happened.
     """
 
     tick: int
@@ -59,19 +60,24 @@ class IndicatorPoint(Struct, frozen=True, kw_only=True):
 
 
 def without_lost(points: Sequence[IndicatorPoint]) -> Sequence[IndicatorPoint]:
-    """For a baseline, a round that the instrument lost is a missing round. If hardly any is left, they all show why."""
+    """Remove the baseline points at which the probe itself failed. If fewer than two remain, keep all to show why."""
     kept = [point for point in points if not point.lost]
     return kept if len(kept) >= 2 else points
 
 
 class Sampled(Storage, Protocol):
-    """What was sampled: series, and the rounds of a source so far, oldest first."""
+    """A store of sampled series that also lists the rounds of each source."""
 
-    def rounds_of(self, source: str) -> Sequence[Round]: ...
+    def rounds_of(self, source: str) -> Sequence[Round]:
+        """Return the rounds of a source so far, oldest first."""
+        ...
 
 
 class Follower:
-    """``source`` names whose rounds to ask about, each once and oldest first. ``probes``: all of the run, by name."""
+    """A stateful evaluator of one indicator. Pass it each round of its ``source`` once, oldest first.
+
+    ``probes`` holds all probes of the run by name.
+    """
 
     def __init__(self, indicator: Indicator, probes: Mapping[str, Probe]) -> None:
         self._indicator, self._probes = indicator, probes
@@ -90,11 +96,11 @@ class Follower:
 
     @property
     def sources(self) -> tuple[str, ...]:
-        """All that the query reads, first the one whose rounds count."""
+        """All sources that the query reads, starting with the one whose rounds are evaluated."""
         return (self.source, *self._others)
 
     def at(self, sampled: Sampled, a_round: Round, facts: Facts) -> IndicatorPoint | None:
-        """What a round says; None for the first one of a counter, which has nothing to be compared with."""
+        """Return the indicator's state in the next round; None for a counter's first round, which has no predecessor."""
         if self._broken:
             return unknown(a_round, self._broken)
         if self._looking is None:
@@ -117,7 +123,7 @@ class Follower:
         return replace(point, start=min(point.start, *starts))
 
     def _out_of_sight(self, known: Mapping[str, Round | None], a_round: Round, facts: Facts) -> str:
-        """Why one of the other sources tells nothing now: its last round is too old, or tells nothing itself."""
+        """Return why another source of the query is unusable (its last round is missing, old or incomplete), or ""."""
         for source, last in known.items():
             if last is None:
                 return f"no sample from {source!r} yet"
@@ -130,7 +136,10 @@ class Follower:
 
 
 class _Looking:
-    """The memory that a query needs from round to round. Of samples that grow no more, a quick look may spare a slow one."""
+    """The checks and the state that are needed to evaluate one indicator from round to round.
+
+    For a finished record, one check that no series disappears can replace a check in every round.
+    """
 
     def __init__(
         self, indicator: Indicator, evaluator: Evaluator, sampled: Sampled, first: Round, *, every: int, gaps: RangeGaps | None
@@ -155,7 +164,7 @@ class _Looking:
         self._since = first.start
 
     def at(self, storage: Storage, a_round: Round, facts: Facts) -> IndicatorPoint | None:
-        """What a round says, from the oldest instant on that its values can be of."""
+        """Return the indicator's state in a round, starting at the earliest time that its values can be from."""
         taken, too_old = self._sample_age.oldest(storage, a_round, facts)
         before, self._since = self._since, min(taken, self._age.since(storage, a_round, facts))
         if too_old := too_old or self._age.doubt(storage, a_round, facts):
@@ -169,6 +178,7 @@ class _Looking:
         return None if span is None else _classified(replace(span, start=before), self._indicator.band)
 
     def _state(self, storage: Storage, a_round: Round, facts: Facts) -> IndicatorPoint:
+        """Evaluate a state indicator in one round. The result is unknown if missing data could change it."""
         held = absent_in(facts.windows, a_round) if a_round.failed else frozenset()
         lack = self._attendance.lack(storage, a_round, facts) if self._attendance is not None else ""
         silent = silence(a_round, held)
@@ -189,16 +199,18 @@ class _Looking:
         return _point(a_round, found)
 
     def _fires_through(self, a_round: Round) -> bool:
-        """Whether the round has no other flaw than failed scrapes, and the alert does not depend on what they hide."""
+        """Return whether the round's only flaw is failed scrapes, and the alert does not depend on the missing data."""
         return self._despite_silence and not silence(a_round, frozenset(a_round.failed))
 
     def _assess(self, assessor: Assessor, *, storage: Storage, tick: int, facts: Facts) -> Assessment:
+        """Assess the indicator at ``tick``, with corrections if PromQL could overlook evidence in the record."""
         if self._may_hide:
             return assess_with_evidence(assessor, storage, tick, facts, skip=self._indicator.missing == "skip")
         return assessor.at(storage, tick)
 
 
 def _point(a_round: Round, found: Assessment) -> IndicatorPoint:
+    """Combine a round's times and an assessment into an ``IndicatorPoint``."""
     reason = found.reason or (what_was_received(a_round) if found.state == "bad" else "")
     return IndicatorPoint(
         tick=a_round.tick, start=a_round.start, end=a_round.end, value=found.value, state=found.state, reason=reason
@@ -206,6 +218,7 @@ def _point(a_round: Round, found: Assessment) -> IndicatorPoint:
 
 
 def unknown(a_round: Round, reason: str) -> IndicatorPoint:
+    """Return an ``IndicatorPoint`` that marks a round as unknown for the given reason."""
     lost = a_round.source != SCRAPE and bool(a_round.failed)
     return IndicatorPoint(
         tick=a_round.tick, start=a_round.start, end=a_round.end, value=None, state="unknown", reason=reason, lost=lost
@@ -213,7 +226,7 @@ def unknown(a_round: Round, reason: str) -> IndicatorPoint:
 
 
 def _classified(span: CounterSpan, band: Band) -> IndicatorPoint:
-    """A span is bad by what it surely holds; good only if nothing more can have happened in it."""
+    """Compare a counter's increase with the threshold: bad only if that is certain, good only if no more is possible."""
     state = band.assess(span.increase)
     reason = span.reason if state == "unknown" else ""
     if state != "unknown" and span.doubt and not _too_many(span.increase or 0, band):
@@ -228,7 +241,7 @@ def _classified(span: CounterSpan, band: Band) -> IndicatorPoint:
 
 
 def _holds_for_one_interval(span: CounterSpan, band: Band) -> bool:
-    """The band is about the increase within one interval, and a span may be longer or shorter."""
+    """Return whether a span's state also holds for exactly one interval, which is what the threshold refers to."""
     least, mean, most = span.per_interval
     if band.assess(span.increase) == "good":
         return band.assess(least) == band.assess(most) == "good"
@@ -236,7 +249,10 @@ def _holds_for_one_interval(span: CounterSpan, band: Band) -> bool:
 
 
 def _holds_for_all_together(span: CounterSpan, band: Band) -> bool:
-    """When load moves from one member to another, scrapes at different times count it twice or not at all."""
+    """Return whether a span's state holds although the members were scraped at different times.
+
+    When load moves from one member to another, such scrapes count it twice or not at all.
+    """
     if span.staggered is None or _too_many(span.staggered.alone or math.ulp(0), band):  # one series decides, as for `== 0`
         return True
     least, most, _ = span.staggered
@@ -245,12 +261,12 @@ def _holds_for_all_together(span: CounterSpan, band: Band) -> bool:
 
 
 def _too_many(increase: float, band: Band) -> bool:
-    """Whether an increase is bad, and a larger one would be too."""
+    """Return whether an increase is bad, and any larger one would be too."""
     return band.assess(increase) == "bad" and (band.assess(0) == "good" or increase > band.value)
 
 
 def _last_by(rounds: Sequence[Round], end: int) -> Round | None:
-    """The last round that was over before an instant: what came later was not known then."""
+    """Return the last round that finished before the time ``end``, if any."""
     place = bisect_right(rounds, end, key=lambda one: one.tick)
     while place and rounds[place - 1].end >= end:
         place -= 1
@@ -258,7 +274,7 @@ def _last_by(rounds: Sequence[Round], end: int) -> Round | None:
 
 
 class _Cut(NamedTuple):
-    """The beginning of a series; of one that grows, a copy of its arrays."""
+    """The first samples of a series, copied if the series is still growing."""
 
     labels: Labels
     times: Sequence[int]
@@ -266,16 +282,18 @@ class _Cut(NamedTuple):
 
 
 class _AsKnown:
-    """Samples without those of other sources' rounds that were not over yet."""
+    """A view of a storage that hides the samples of other sources' rounds that had not finished yet."""
 
     def __init__(self, storage: Storage, known: Mapping[str, Round | None], probes: Mapping[str, Probe]) -> None:
         self._storage, self._probes = storage, probes
         self._last = {source: last.tick for source, last in known.items() if last is not None}
 
     def named(self, name: str) -> Sequence[SeriesLike]:
+        """Return the series of a metric, each truncated to its source's last finished round."""
         return [self._cut(series) for series in self._storage.named(name)]
 
     def _cut(self, series: SeriesLike) -> SeriesLike:
+        """Return a series without the samples after its source's last finished round."""
         last = self._last.get(source_of_series(series.labels, self._probes))
         if last is None or not series.times or series.times[-1] <= last:
             return series

@@ -1,8 +1,8 @@
-"""Evidence that the record has and PromQL ignores, so that it cannot produce a pass.
+"""Corrections for evidence that the record contains and PromQL ignores, so that ignoring it cannot cause a pass.
 
 ``increase()`` starts at the first sample in its range. It misses the first value of a new counter, and whatever happened during
 a gap longer than the range. ``histogram_quantile()`` returns the highest finite bound for a quantile in the ``+Inf`` bucket,
-although the true value may be any amount higher. A query that is affected is evaluated again with corrected inputs.
+although the true value may be any amount higher. An affected query is evaluated again with corrected inputs.
 """
 
 from __future__ import annotations
@@ -24,25 +24,26 @@ from meshkit_chaos.slo.probe import PROBE_SERIES
 
 _COUNTER_FUNCTIONS: Final = frozenset({"rate", "increase", "irate"})
 _DIFFERENCES: Final = frozenset({"delta", "idelta", "deriv"})
-"""Meant for gauges, so they are corrected only where the metric is named like a counter."""
+"""Functions meant for gauges, which are corrected only if the metric is named like a counter."""
 _CHANGE_COUNTS: Final = frozenset({"changes", "resets"})
 _AFFECTED: Final = _COUNTER_FUNCTIONS | _DIFFERENCES | _CHANGE_COUNTS | {"histogram_quantile"}
 _JUST_ABOVE: Final = 1e-9
-"""Relative to a bucket's bound; large enough to survive the rounding of further arithmetic."""
+"""The relative margin above a bucket's bound. It is large enough to survive rounding in further arithmetic."""
 _UNBOUNDED: Final = 1e30
 _CONSECUTIVE: Final = 2.5
-"""Two scrapes at most this many intervals apart locate an increase well enough to call it bad."""
+"""The maximum distance of two scrapes, in intervals, that locates an increase well enough to call it bad."""
 
 
 def may_hide_evidence(query: Query) -> bool:
+    """Return whether a query uses a function or offset that can overlook counter increases or high quantiles."""
     calls = (node.function for node in walk(query.root) if isinstance(node, Call))
     return not _AFFECTED.isdisjoint(calls) or any(selector.offset_ns for selector in query.selectors)
 
 
 def assess_with_evidence(assessor: Assessor, storage: Storage, at_ns: int, facts: Facts, *, skip: bool) -> Assessment:
-    """Assess as Prometheus would, except that hidden evidence turns good into bad (if it is certain) or unknown.
+    """Assess as Prometheus would, except that overlooked evidence turns good into bad (if certain) or unknown.
 
-    ``skip``: series come and go by their nature, so the first value of a new one may have been counted long ago.
+    With ``skip_missing``, series are expected to come and go, so the first value of a new one may have been counted long ago.
     """
     lowest = _Corrections(storage, facts, unbounded=False)
     low = assessor.at(storage, at_ns, lowest)
@@ -59,7 +60,7 @@ def assess_with_evidence(assessor: Assessor, storage: Storage, at_ns: int, facts
 
 
 class _Corrections:
-    """Corrects one evaluation. ``counter`` and ``quantile`` describe the first correction of each kind."""
+    """The corrections for one evaluation. ``counter`` and ``quantile`` describe the first correction of each kind."""
 
     def __init__(self, storage: Storage, facts: Facts, *, unbounded: bool) -> None:
         self._storage, self._facts, self._unbounded = storage, facts, unbounded
@@ -67,10 +68,12 @@ class _Corrections:
         self.certain = True
 
     def above(self, bound: float) -> float:
+        """Return the value for a quantile in the ``+Inf`` bucket: huge if unbounded, and otherwise just above ``bound``."""
         self.quantile = self.quantile or f"the quantile is in the +Inf bucket, so it is only known to be above {bound:g}"
         return _UNBOUNDED if self._unbounded else bound + (abs(bound) or 1.0) * _JUST_ABOVE
 
     def was_zero(self, series: SeriesLike, then_ns: int, now_ns: int) -> bool:
+        """Return whether a series is a counter that was created between the two times, and so was zero at the first."""
         if not (series.times and then_ns < series.times[0] <= now_ns and _named_like_counter(series)):
             return False
         absent_at = self._last_absent(series)
@@ -79,7 +82,7 @@ class _Corrections:
         return absent_at is not None
 
     def window(self, function: str, series: SeriesLike, window: Window) -> Window:
-        """Put the previous value in front of a window that starts with a new series, or with the end of a gap."""
+        """Prepend the previous value to a window that starts with a new series, or at the end of a gap."""
         counter = function in _COUNTER_FUNCTIONS or (function in _AFFECTED and _named_like_counter(series))
         if not (counter or function in _CHANGE_COUNTS):
             return window
@@ -103,7 +106,7 @@ class _Corrections:
         return replace(window, times=[earlier, *window.times], values=[before, *window.values])
 
     def _restarted_at(self, series: SeriesLike, before_ns: int) -> int:
-        """When the undo of a fault last began to start the series' member again; the earliest time if none did."""
+        """Return when a revert last began to restart the series' member; the earliest possible time if none did."""
         member = label(series.labels, "member")
         restarts = (
             one.revert_intended
@@ -113,7 +116,7 @@ class _Corrections:
         return max((time for time in restarts if time is not None and time < before_ns), default=-(2**63))
 
     def _previous(self, series: SeriesLike, index: int, *, counter: bool) -> tuple[int, float] | None:
-        """The time and the value before the sample at ``index``, if the series was missing in between."""
+        """Return the time and value before the sample at ``index`` if the series was missing in between, else None."""
         if index == 0:
             absent_at = self._last_absent(series) if counter else None
             return None if absent_at is None else (absent_at, 0.0)
@@ -123,7 +126,7 @@ class _Corrections:
         return None if last is None else (series.times[last], series.values[last])
 
     def _last_absent(self, series: SeriesLike) -> int | None:
-        """The last successful scrape of a series' target before the series existed; None if it was not created in the run."""
+        """Return the time of the last successful scrape before a series existed; None if it was not created in the run."""
         member, born = label(series.labels, "member"), series.times[0]
         if not member or born < self._facts.baseline[0] or label(series.labels, "__name__") in PROBE_SERIES:
             return None
@@ -135,6 +138,7 @@ class _Corrections:
         return max((time for time in scrapes if time is not None), default=None)
 
     def _note(self, series: SeriesLike, seen: int, index: int, what: str) -> None:
+        """Remember the first counter correction, and whether the time of the increase is known well enough to be certain."""
         self.counter = self.counter or f"{show(series.labels)} {what}, which Prometheus does not count"
         now = series.times[index]
         held = label(series.labels, "member") in held_during(self._facts.windows, seen, now)
@@ -146,5 +150,6 @@ def _named_like_counter(series: SeriesLike) -> bool:
 
 
 def _last_success(up: SeriesLike, by_ns: int) -> int | None:
+    """Return the time of the last sample with ``up == 1`` at or before ``by_ns``, if any."""
     earlier = range(bisect_right(up.times, by_ns) - 1, -1, -1)
     return next((up.times[place] for place in earlier if up.values[place] == 1.0), None)

@@ -1,7 +1,6 @@
-"""Which sources fill what a query reads, and whether that was recorded at all.
+"""The sources (scrapes or probes) that supply a query's series, and whether a run recorded those series.
 
-Takes a parsed query and the probes of a run; gives names of sources. Series of probes come in rounds of their own; all else
-comes from scrapes.
+Each probe has its own rounds. All other series come from scrapes.
 """
 
 from __future__ import annotations
@@ -20,17 +19,18 @@ _OURS: Final = "member"
 
 
 def probes_of(indicators: Iterable[Indicator]) -> dict[str, Probe]:
-    """The probes of a run by their names, which are those of their sources."""
+    """Return the indicators' probes by name. A probe's name is also the name of its source."""
     return {indicator.probe.name: indicator.probe for indicator in indicators if indicator.probe is not None}
 
 
 def sources_of(query: Query, probes: Iterable[str]) -> frozenset[str]:
-    """Every source whose samples the query reads."""
+    """Return the names of all sources (probes or ``scrape``) whose samples the query reads."""
     known = tuple(probes)
     return frozenset(source for selector in query.selectors for source in _sources(selector, known))
 
 
 def _sources(selector: Selector, probes: tuple[str, ...]) -> Iterator[str]:
+    """Yield the names of the sources (probes or ``scrape``) that a selector reads."""
     asked = [probe for probe in probes if any(_means(selector, metric, probe) for metric in PROBE_SERIES)]
     yield from asked
     if not asked or (not selector.metric and _means_unprobed(selector)):
@@ -38,6 +38,7 @@ def _sources(selector: Selector, probes: tuple[str, ...]) -> Iterator[str]:
 
 
 def _means(selector: Selector, metric: str, probe: str) -> bool:
+    """Return whether a selector can match the series ``metric`` of a probe, for some member."""
     labels = {"__name__": metric, "probe": probe}
     return selector.metric in {"", metric} and all(
         matcher.matches(labels.get(matcher.name, "")) for matcher in selector.matchers if matcher.name != _OURS
@@ -45,13 +46,15 @@ def _means(selector: Selector, metric: str, probe: str) -> bool:
 
 
 def _means_unprobed(selector: Selector) -> bool:
+    """Return whether a selector can match series without a ``probe`` label."""
     return all(matcher.matches("") for matcher in selector.matchers if matcher.name == "probe")
 
 
 def source_of(query: Query, *, given: str, probes: Mapping[str, Probe]) -> str:
-    """In whose rounds a query is looked at: those of the scrapes, where it reads any; else of the probe asked most often.
+    """Return the source in whose rounds a query is evaluated.
 
-    ``given``: the source that the indicator names, for a query that reads none.
+    That is ``scrape`` if the query reads scraped series. Otherwise it is ``default``, the source that the indicator names,
+    unless the query reads only other probes. In that case it is the most frequent of them.
     """
     read = sources_of(query, probes)
     if not read or SCRAPE in read:
@@ -60,15 +63,17 @@ def source_of(query: Query, *, given: str, probes: Mapping[str, Probe]) -> str:
 
 
 def source_of_series(labels: Labels, probes: Mapping[str, Probe]) -> str:
+    """Return the name of the probe that produced a series, or ``scrape``."""
     probe = label(labels, "probe")
     return probe if probe in probes and label(labels, "__name__") in PROBE_SERIES else SCRAPE
 
 
 def not_recorded(query: Query, recorded: Iterable[Indicator], *, kept: Container[str], by_matchers: bool) -> str:
-    """What a query reads that a run with the indicators ``recorded`` did not keep, in a sentence; empty where there is nothing.
+    """Describe the series that a query reads but a run with the ``recorded`` indicators did not keep; "" if none.
 
-    What nobody kept was not absent: a query that asks for absence would take it for a fact. ``kept``: the metrics that are
-    there. ``by_matchers``: a server was asked for the series of selectors, where a page gives all of a name.
+    Unrecorded series were not necessarily absent, but a query that tests for absence would treat them so. ``kept`` holds the
+    recorded metric names. ``by_matchers`` is true if series were fetched from a server by selector, whereas a direct scrape
+    keeps all series of a name.
     """
     indicators = tuple(recorded)
     probes = tuple(probes_of(indicators))
@@ -90,6 +95,7 @@ def not_recorded(query: Query, recorded: Iterable[Indicator], *, kept: Container
 
 
 def _selectors(query: str) -> tuple[Selector, ...]:
+    """Return the selectors of a query; empty if it cannot be parsed."""
     try:
         return tuple(parse(query).selectors)
     except PromQLError:
@@ -97,6 +103,6 @@ def _selectors(query: str) -> tuple[Selector, ...]:
 
 
 def _covers(kept: Selector, wanted: Selector, *, by_matchers: bool) -> bool:
-    """Whether whoever keeps what ``kept`` selects has what ``wanted`` does."""
+    """Return whether recording the selector ``kept`` also records every series that ``wanted`` selects."""
     demanded = {matcher for matcher in kept.matchers if matcher.name not in RECORDED_LABELS} if by_matchers else set()
     return wanted.metric in _OF_EVERY_SCRAPE or (kept.metric in {"", wanted.metric} and demanded <= set(wanted.matchers))

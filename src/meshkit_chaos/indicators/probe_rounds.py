@@ -1,4 +1,4 @@
-"""What a round of a probe says about an indicator when the instrument had trouble, and why a bad round was bad."""
+"""Evaluation of probe rounds with missing results or uncertain durations, and the explanation of failed checks."""
 
 from __future__ import annotations
 
@@ -17,9 +17,9 @@ from meshkit_chaos.slo import Goodness, Indicator
 PROBE_DURATION: Final = "probe_duration_seconds"
 PROBE_LEAST_DURATION: Final = "probe_least_duration_seconds"
 PROBE_MOST_DURATION: Final = "probe_most_duration_seconds"
-"""The bounds of the member's true response time. They are recorded where an indicator reads durations."""
+"""The bounds of the member's true response time. They are recorded if an indicator reads durations."""
 NEVER_ANSWERED_S: Final = 1e6
-"""The upper bound without an answer. Infinity would make every sum and average unknown."""
+"""The upper bound of a check without a response. Infinity would make every sum and average unknown."""
 
 _DOUBTS: Final = {
     PROBE_LEAST_DURATION: "the probe's duration includes time in which the runner or a relay was stalled",
@@ -30,7 +30,10 @@ _AGGREGATES: Final[dict[str, Callable[[Sequence[float]], float]]] = {"max": max,
 
 
 def despite_missing_results(indicator: Indicator, storage: Storage, a_round: Round) -> float | None:
-    """The value of a ``need``, if it is good or bad whatever the members without a result would have answered."""
+    """Return a probe indicator's value if the missing members' results could not change its state, else None.
+
+    This applies only to the queries that a probe's ``need`` option generates.
+    """
     need = _NEED.fullmatch(indicator.query)
     if need is None or need[2] != a_round.source or a_round.doubt:
         return None
@@ -43,17 +46,19 @@ def despite_missing_results(indicator: Indicator, storage: Storage, a_round: Rou
 
 
 def what_was_received(a_round: Round) -> str:
+    """Summarise the responses of the members whose checks failed in a probe round."""
     return by_cause({member: text for member, text in a_round.received.items() if text}, "{members}: {cause}")
 
 
 class DurationBounds:
-    """A probe's duration includes stalls and ends at the timeout. This checks whether that changes a state."""
+    """A check of whether uncertainty in probe durations, which include stalls and end at the timeout, changes a state."""
 
     def __init__(self, indicator: Indicator, settings: EvaluationSettings) -> None:
         queries = {name: parse(indicator.query.replace(PROBE_DURATION, name)) for name in _DOUBTS}
         self._assessors = {name: Assessor(indicator, Evaluator(query, settings)) for name, query in queries.items()}
 
     def doubt(self, storage: Storage, tick: int, state: Goodness) -> str:
+        """Return why ``state`` is uncertain if a bound of the probe's duration gives another state; otherwise ""."""
         for name, assessor in self._assessors.items():
             if storage.named(name) and assessor.at(storage, tick).state not in {state, "unknown"}:
                 return _DOUBTS[name]

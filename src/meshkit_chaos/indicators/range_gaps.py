@@ -1,6 +1,6 @@
-"""Whether samples that the instrument missed could change the result of a query that looks back.
+"""Detection of missing samples that could change the result of a query with a range or offset.
 
-A round can be complete while its range is not. After a stall, ``rate()`` reads too low when the gap lies at the start of the
+A round can be complete while its range is not. After a stall, ``rate()`` reads too low if the gap lies at the start of the
 range, and ``min_over_time()`` does not see an outage inside the gap. So the query is evaluated again with the gaps filled by
 the lowest and by the highest values that the missing samples can have had, and by a straight line. If that changes the state,
 the round is unknown.
@@ -37,17 +37,17 @@ _COUNTER_FUNCTIONS: Final = frozenset({"rate", "increase", "irate", "resets"})
 _ZERO_OR_ONE: Final = frozenset({"up", "probe_success"})
 _UNBOUNDED: Final = 1e30
 _MISSED: Final = 1.5
-"""Rounds that are more than so many intervals apart have a missing one between them."""
+"""The distance between two rounds, in intervals, above which a round is missing between them."""
 _ON_TIME: Final = 0.05
 """A sample that is late by this share of an interval counts as on time, as it does for ``kind: event``."""
 _BRIEF: Final = 2.5
-"""A gap of one sample cannot hide a stretch of two intervals, which is the shortest that verdicts are guaranteed for."""
+"""The length of a gap of one sample. It cannot hide two intervals, the shortest outage that verdicts guarantee."""
 
 
 class _Gap(NamedTuple):
-    """``members`` were not sampled between ``start`` and ``end``; None means all of them.
+    """A period in which ``members`` were not sampled; None means all members.
 
-    With a ``delay``, nothing is missing, but the samples at ``start`` were read up to so many ns after their timestamp.
+    With a ``delay``, nothing is missing, but the samples at ``start`` were read up to that many ns after their timestamp.
     """
 
     start: int
@@ -67,6 +67,7 @@ class _SourceGaps:
     last: Round | None = None
 
     def add(self, a_round: Round, facts: Facts) -> None:
+        """Record the gaps that a round reveals: skipped rounds, late reads and failed scrapes."""
         tick, before, self.last = a_round.tick, self.last, a_round
         self.first_tick = tick if self.first_tick is None else self.first_tick
         # Behind a Prometheus, rounds go on for a while without new samples. Only their starts show that.
@@ -81,14 +82,15 @@ class _SourceGaps:
         if a_round.doubt or tick in self.late:
             self.gaps.append(_Gap(*around, None))
         elif a_round.failed and a_round.failed.keys() - absent_in(facts.windows, a_round):
-            self.gaps.append(_Gap(*around, frozenset(a_round.failed)))  # `up` of a held member may be missing as well
+            self.gaps.append(_Gap(*around, frozenset(a_round.failed)))  # an unavailable member's `up` may be missing too
 
     def since(self, instant: int) -> list[_Gap]:
+        """Return the gaps that end after a time."""
         return self.gaps[bisect_right(self.gaps, instant, key=lambda gap: gap.end) :]
 
 
 def lookbacks(node: Node, outer: int = 0) -> Iterator[tuple[Selector, int]]:
-    """Each selector that reads the past, with how far back it reads in ns."""
+    """Yield each selector that reads past samples, with how far back it reads in ns."""
     if isinstance(node, Selector | Subquery):
         outer += (node.range_ns or 0) + max(node.offset_ns, 0)
     if isinstance(node, Selector) and outer:
@@ -98,7 +100,10 @@ def lookbacks(node: Node, outer: int = 0) -> Iterator[tuple[Selector, int]]:
 
 
 class RangeGaps:
-    """Follows one query. ``intervals`` maps each source that the query reads to its sampling interval in ns."""
+    """A tracker of sampling gaps in one query's ranges, which checks whether they could change its result.
+
+    ``intervals`` maps each source that the query reads to its sampling interval in ns.
+    """
 
     def __init__(
         self, indicator: Indicator, evaluator: Evaluator, intervals: Mapping[str, int], probes: Mapping[str, Probe]
@@ -111,7 +116,7 @@ class RangeGaps:
         self._counters = {operand(call) for call in calls}
         # For a range inside a subquery, the best case is neither of the extremes nor the line.
         self._nested = {one for one, reach in self._reach.items() if one.range_ns and reach > one.range_ns + one.offset_ns}
-        # A reset before the run is not the run's doing.
+        # A reset before the run was not caused by the run.
         resets = (node for node in walk(query.root) if isinstance(node, Call) and node.function == "resets")
         self._of_the_run = {node for call in resets for node in walk(call) if isinstance(node, Selector)}
         filled = Evaluator(query, evaluator.settings, evaluator.view)
@@ -121,7 +126,7 @@ class RangeGaps:
         self._plain = evaluator.selections
 
     def follow(self, rounds_of: Callable[[str], Sequence[Round]], current: Round, facts: Facts) -> None:
-        """Note the gaps in the rounds that were over when the current one was."""
+        """Record the gaps in all rounds that had finished when the current round did."""
         for name, source in self._sources.items():
             rounds = rounds_of(name)
             first = 0 if source.last is None else bisect_right(rounds, source.last.tick, key=lambda one: one.tick)
@@ -134,7 +139,7 @@ class RangeGaps:
     def doubt(
         self, found: Assessment, storage: Storage, tick: int, facts: Facts, assess: Callable[[Assessor], Assessment]
     ) -> str:
-        """Why the state that was found at ``tick`` may be wrong, or an empty string."""
+        """Return why missing samples make the assessment at ``tick`` unreliable, or an empty string."""
         if facts.had_a_past and tick > facts.baseline[1] and self._depends_on_the_past(found, storage, tick, facts, assess):
             return _BEFORE_THE_RUN
         return _MISSING if self._could_change(found, storage, tick, facts, assess) else ""
@@ -142,7 +147,10 @@ class RangeGaps:
     def _depends_on_the_past(
         self, found: Assessment, storage: Storage, tick: int, facts: Facts, assess: Callable[[Assessor], Assessment]
     ) -> bool:
-        """A mesh that was up before the run did things that only a Prometheus knows. A counter was at least zero then."""
+        """Return whether values from before sampling began could change the assessment.
+
+        Only a Prometheus knows what a system did before the run. A counter was at least zero then.
+        """
         lows = {selector: self._plain[selector].of(storage) for selector in self._reach}
         unseen = [
             selector
@@ -164,6 +172,7 @@ class RangeGaps:
         return False
 
     def _unsampled(self, series: SeriesLike, start: int, facts: Facts) -> bool:
+        """Return whether ``start`` lies before the first direct sample of the series' source."""
         name = source_of_series(series.labels, self._probes)
         source = self._sources.get(name)
         if source is None or source.first_tick is None or facts.server_every(name) is not None:
@@ -171,14 +180,17 @@ class RangeGaps:
         return start < source.first_tick - source.every
 
     def _straddle(self, values: Sequence[float | None], found: Assessment) -> bool:
-        """Too low and too high are both bad for ``==`` and ``between``, but the truth may lie in between."""
+        """Return whether the assessment is bad, but the possible values lie on both sides of the threshold.
+
+        Too low and too high are both bad for ``==`` and ``between``, but the true value may lie in between.
+        """
         known = [value for value in values if value is not None]
         return found.state == "bad" and not self._indicator.alert and min(known) < self._indicator.band.value < max(known)
 
     def _could_change(
         self, found: Assessment, storage: Storage, tick: int, facts: Facts, assess: Callable[[Assessor], Assessment]
     ) -> bool:
-        """Whether the missing samples could give another state than the one found at ``tick``."""
+        """Return whether the missing samples could give a different state than the assessment at ``tick``."""
         oldest = tick - max(self._reach.values())
         gaps = [gap for source in self._sources.values() for gap in source.since(oldest)]
         if not gaps:
@@ -201,6 +213,7 @@ class RangeGaps:
         return self._straddle(values, found)
 
     def _bounds(self, selector: Selector, storage: Storage, tick: int, facts: Facts) -> _Fillings:
+        """Return a selector's series with their gaps filled by the lowest, interpolated and highest values."""
         fillings = _Fillings([], [], [])
         for shown, series in self._plain[selector].of(storage):
             source = self._sources.get(source_of_series(series.labels, self._probes))
@@ -216,7 +229,10 @@ _Selected = list[tuple[Labels, SeriesLike]]
 
 
 class _Fillings(NamedTuple):
-    """Both extremes make a counter stand still for a while, so ``changes()`` also needs the line between them."""
+    """A selector's series with gaps filled in three ways: lowest values, a straight line and highest values.
+
+    Both extremes keep a counter constant for a while, so ``changes()`` also needs the line.
+    """
 
     low: _Selected
     line: _Selected
@@ -224,30 +240,35 @@ class _Fillings(NamedTuple):
 
 
 class _FilledSelection(Selection):
-    """Gives the series that it was handed, instead of those in the storage."""
+    """A selection that returns preset series instead of those in the storage."""
 
     def __init__(self, selector: Selector, view: LabelView) -> None:
         super().__init__(selector, view)
         self.series: _Selected = []
 
-    def of(self, storage: Storage) -> _Selected:  # noqa: ARG002  # as the base class has it
+    def of(self, storage: Storage) -> _Selected:  # noqa: ARG002  # required by the base class
+        """Return the preset series, ignoring the storage."""
         return self.series
 
     def newest(self, storage: Storage, at_ns: int, settings: EvaluationSettings) -> tuple[list[Labels], bytes]:
+        """Return the labels and packed newest values of the preset series, bypassing the cache."""
         return self._read_newest(storage, at_ns - self._selector.offset_ns, settings)
 
 
 def _corners(selectors: Sequence[Selector]) -> set[frozenset[Selector]]:
-    """Which selectors get their high values together. A ratio is highest with one side high and the other low."""
+    """Return the sets of selectors that get their highest values together, while the others get their lowest.
+
+    A ratio is highest with one side high and the other low.
+    """
     everyone = frozenset(selectors)
     alone = [frozenset({selector}) for selector in selectors]
     return {frozenset(), everyone, *alone, *(everyone - one for one in alone)}
 
 
 def _filled(series: SeriesLike, source: _SourceGaps, facts: Facts, span: tuple[int, int], *, counter: bool) -> list[SeriesLike]:
-    """A series up to the end of a span, with its missing samples at their lowest, on a straight line, and at their highest."""
+    """Return three copies of a series in a span, with its missing samples at their lowest, interpolated and highest."""
     member, name, every = label(series.labels, "member"), label(series.labels, "__name__"), source.every
-    late = source.late if counter else frozenset[int]()  # a counter that was read late has counted on since its timestamp
+    late = source.late if counter else frozenset[int]()  # a late read includes later increments
     missing: dict[int, tuple[float, float, float]] = {}
     oldest = span[0]
     for gap in source.since(span[0]):
@@ -275,14 +296,17 @@ def _filled(series: SeriesLike, source: _SourceGaps, facts: Facts, span: tuple[i
 
 
 def _from_zero(series: SeriesLike, start: int) -> SeriesLike:
-    """A counter as if it had been zero at an instant before its first sample."""
+    """Return a counter series with a zero sample at ``start``, if that is before its first sample."""
     if not series.times or series.times[0] <= start:
         return series
     return Series(series.labels, (start, *series.times), (0.0, *series.values))
 
 
 def _redated(series: SeriesLike, gap: _Gap) -> dict[int, tuple[float, float, float]]:
-    """What a counter was at the timestamp of a sample that was read a little late, if it rose evenly."""
+    """Return the low, interpolated and high value of a counter at the timestamp of a sample that was read late.
+
+    The counter is assumed to have risen evenly.
+    """
     place = bisect_left(series.times, gap.start)
     if not 0 < place < len(series.times) or series.times[place] != gap.start:
         return {}
@@ -296,10 +320,11 @@ def _redated(series: SeriesLike, gap: _Gap) -> dict[int, tuple[float, float, flo
 def _neighbours(
     series: SeriesLike, gap: _Gap, late: Container[int], *, now: int, every: int
 ) -> Iterator[tuple[int, float, int, float | None]]:
-    """The time and value of consecutive usable samples around a gap. The later value is None if it is still to come."""
+    """Yield the times and values of consecutive usable samples around a gap. A value still to come is None."""
     times, values, count = series.times, series.values, bisect_right(series.times, now)
 
     def usable(place: int) -> bool:
+        """Return whether the sample at an index is neither late nor a staleness marker."""
         return times[place] not in late and not is_stale(values[place])
 
     first = next(filter(usable, range(bisect_right(times, gap.start) - 1, -1, -1)), 0)
@@ -313,7 +338,10 @@ def _neighbours(
 
 
 def _between(before: float, after: float | None, name: str, *, counter: bool, brief: bool) -> tuple[float, float]:
-    """The lowest and the highest value that a series can have had between two samples. ``after`` is None at its end."""
+    """Return the lowest and highest value that a series can have had between two samples.
+
+    ``after`` is None at the end of the series.
+    """
     if after is not None and (counter or brief):
         return min(before, after), max(before, after)
     if counter:
@@ -324,5 +352,6 @@ def _between(before: float, after: float | None, name: str, *, counter: bool, br
 
 
 def _series(labels: Labels, samples: Mapping[int, float]) -> Series:
+    """Build a series from a mapping of timestamps to values."""
     times = tuple(sorted(samples))
     return Series(labels, times, tuple(map(samples.__getitem__, times)))

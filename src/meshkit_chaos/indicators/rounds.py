@@ -1,4 +1,4 @@
-"""What a round can tell: which members a fault held during it, and whether what another one does not say makes it unknown."""
+"""Checks of whether a round is complete: which members a fault made unavailable, and which data is missing."""
 
 from __future__ import annotations
 
@@ -14,18 +14,18 @@ from meshkit_chaos.promql import Evaluator, Export, Storage
 
 _FEW: Final = 3
 _MAYBE_SLOW: Final = ("no whole answer within", "its scrape failed (up is not 1)")
-"""How the causes begin that recorded rounds give for a timeout, and for a failed scrape of a Prometheus."""
+"""The prefixes of the recorded causes for a timeout, and for a failed scrape by a Prometheus."""
 
 
 def overlaps(window: FaultWindow, start: int, end: int) -> bool:
-    """Whether a fault was in force at any moment from ``start`` to ``end``: from its intent to the end of its revert."""
+    """Return whether a fault was active at any time from ``start`` to ``end``, from its intent to its finished revert."""
     return window.intended <= end and (window.reverted is None or window.reverted >= start)
 
 
 def held_during(windows: tuple[FaultWindow, ...], start: int, end: int) -> frozenset[str]:
-    """The members that a fault had taken away at any moment from ``start`` to ``end``.
+    """Return the members that a fault made unavailable at any time from ``start`` to ``end``.
 
-    A fault of the network takes nobody away: its members are seen past it, and one that does not answer is as unknown as ever.
+    Network faults do not count, because sampling bypasses them. A member that does not respond under one is still unknown.
     """
     return frozenset(
         member for window in windows if window.silences and overlaps(window, start, end) for member in window.members
@@ -33,9 +33,10 @@ def held_during(windows: tuple[FaultWindow, ...], start: int, end: int) -> froze
 
 
 def absent_in(windows: tuple[FaultWindow, ...], a_round: Round) -> frozenset[str]:
-    """The members whose missing answer in a round is a fact.
+    """Return the members whose lack of a response in a round is explained by a fault.
 
-    A member that does not answer in time under a strain, such as CPU pressure, may still be the leader, or be unhealthy.
+    A member that times out under a stress fault, such as CPU pressure, does not count. It may still be the leader, or be
+    unhealthy.
     """
     slow = {member for member, cause in a_round.failed.items() if cause.startswith(_MAYBE_SLOW)}
     stopping = tuple(window for window in windows if window.fault not in CATALOGUE or not CATALOGUE[window.fault].strains)
@@ -43,20 +44,21 @@ def absent_in(windows: tuple[FaultWindow, ...], a_round: Round) -> frozenset[str
 
 
 def silence(a_round: Round, held: frozenset[str]) -> str:
-    """Why a round tells nothing: its source says so, or a member that no fault held gave no answer. Empty where it tells.
+    """Return why a round is no evidence, or "": its source flagged it, or a member that should respond did not.
 
-    Any member counts, whichever series the query reads: a member that was not asked may be the one that is out of the band.
+    Every member counts, whichever series the query reads, because the missing member may be the one that violates the
+    threshold.
     """
     if a_round.doubt or not a_round.failed:
         return a_round.doubt
-    if a_round.source != SCRAPE:  # a probe that the member fails is a sample, so these are the instrument's trouble
+    if a_round.source != SCRAPE:  # failed checks are samples, so these are errors of the probe
         return by_cause(a_round.failed, "no result for {members}: {cause}")
     failed = {member: cause for member, cause in a_round.failed.items() if member not in held}
     return "; ".join(f"no metrics from {member}: {cause}" for member, cause in sorted(failed.items()))
 
 
 def by_cause(causes: Mapping[str, str], form: str) -> str:
-    """Each cause once, with the first few members that have it."""
+    """Group members by their cause of failure, and format the first few groups with ``template``."""
     members: dict[str, list[str]] = {}
     for member, cause in sorted(causes.items()):
         members.setdefault(cause, []).append(member)
@@ -64,21 +66,23 @@ def by_cause(causes: Mapping[str, str], form: str) -> str:
 
 
 def _first_few(names: list[str]) -> str:
+    """Join the first few names, and append how many more there are."""
     return ", ".join(names[:_FEW]) + (f" and {len(names) - _FEW} more" if len(names) > _FEW else "")
 
 
 def restarted_during(windows: tuple[FaultWindow, ...], start: int, end: int) -> frozenset[str]:
-    """Members whose process a fault replaces: its undo starts them anew, and their counters begin at zero."""
+    """Return the members whose process is restarted by a fault active in the period, which resets their counters."""
     return frozenset(
         call.member for window in windows if overlaps(window, start, end) for call in window.undo if isinstance(call, Start)
     )
 
 
 class Attendance:
-    """Which members still export what they did in the baseline. Asked once for each round of a source, oldest first.
+    """A check that members still export the metrics they did in the baseline. Pass it each round once, oldest first.
 
-    A member that answers and leaves a metric out is no different from one that does not answer: it may be the one that is
-    out of the band. What appears only after the baseline is not demanded. ``unbroken``: nothing ever goes, so nobody need look.
+    A member that omits a metric is treated like one that does not respond, because it may be the one that violates the
+    threshold. Metrics that first appear after the baseline are not required. ``continuous`` skips the check when no series ever
+    disappears.
     """
 
     def __init__(self, evaluator: Evaluator, *, unbroken: bool) -> None:
@@ -86,7 +90,7 @@ class Attendance:
         self._expected: set[Export] = set()
 
     def lack(self, storage: Storage, a_round: Round, facts: Facts) -> str:
-        """What is not there in this round and should be, in a sentence; empty where nothing is."""
+        """Describe the baseline metrics that responding members no longer export in this round; empty if none."""
         begun, ended = facts.baseline
         if self._unbroken or a_round.start < begun or a_round.doubt:
             return ""

@@ -1,8 +1,7 @@
-"""Since when what a recording rule says may have been so. Pure.
+"""The age of the scrapes behind a recording rule's samples.
 
-Takes a query and, round by round, what was sampled; gives the oldest scrape that values in use can rest on. A sample of a rule
-has the time of its evaluation, and is made of what each member said at its last scrape before that. So a bad one proves nothing
-about the time since that scrape, and the lower end of an interval must reach back to it.
+A rule's sample has the time of its evaluation, but is computed from each member's last scrape before that. So a bad sample
+proves nothing about the time since that scrape, and the lower bound of a measured interval must reach back to it.
 """
 
 from __future__ import annotations
@@ -23,13 +22,16 @@ from meshkit_chaos.promql.series import is_rule, is_stale
 _JITTER: Final = 1.1
 _SCRAPES_WITHOUT: Final = 3
 _LONGEST_RANGE: Final = 300 * 10**9
-"""A rule's expression is not known here. Its range is taken to be at most the usual five minutes."""
+"""The assumed maximum range of a rule, whose expression is unknown here: the usual five minutes."""
 _UP: Final = "up"
 _TOOK: Final = "scrape_duration_seconds"
 
 
 class RuleAge:
-    """Of one query, asked once for each round, oldest first. Whoever scrapes by themselves has no rules."""
+    """A tracker of how old the data behind one query's recording rules is. Pass it each round once, oldest first.
+
+    Direct scrapes have no recording rules.
+    """
 
     def __init__(self, evaluator: Evaluator, source: str) -> None:
         self._selections = [Selection(one, evaluator.view) for one in evaluator.query.selectors if one.range_ns is None]
@@ -42,7 +44,7 @@ class RuleAge:
         self._of_several_jobs: list[SeriesLike] = []
 
     def since(self, storage: Storage, a_round: Round, facts: Facts) -> int:
-        """The oldest instant that the values of a round can be of. A second job may scrape a member less often."""
+        """Return the earliest time that a round's values can be from. A second job may scrape a member less often."""
         every = facts.server_every(self._source)
         if every is None:
             return a_round.start
@@ -56,9 +58,9 @@ class RuleAge:
         return min([a_round.start, *scraped, *evaluated])
 
     def doubt(self, storage: Storage, a_round: Round, facts: Facts) -> str:
-        """Why a series may only seem to be gone or to be there, or empty. Call ``since`` first.
+        """Return why a series may wrongly appear present or absent, or "". Call ``oldest_data_time`` first.
 
-        A rule that is named like a member's own metric is recorded as gone at the member's next scrape.
+        A rule that is named like a member's own metric is recorded as ended at the member's next scrape.
         """
         every = facts.server_every(self._source) or 0
         if every and a_round.failed and scrape_overran(storage, a_round.tick, every):
@@ -78,6 +80,7 @@ class RuleAge:
         return ""
 
     def _sort_series(self, storage: Storage) -> None:
+        """Find the query's series that come from recording rules, and those of members with several scrape jobs."""
         ups, found = storage.named(_UP), [selection.of(storage) for selection in self._selections]
         if (counts := [len(ups), *map(len, found)]) == self._counts:
             return
@@ -94,7 +97,7 @@ class RuleAge:
                 self._of_several_jobs.append(series)
 
     def _longest_scrape(self, storage: Storage, tick: int) -> int:
-        """Of those begun until now. A scrape is seen by rules once it is over."""
+        """Return the longest scrape duration up to ``tick``, in ns. Rules see a scrape only once it has finished."""
         for series in storage.named(_TOOK):
             new = series.values[bisect_right(series.times, self._seen) : bisect_right(series.times, tick)]
             self._longest = max([self._longest, *(value for value in new if math.isfinite(value))])
@@ -103,11 +106,12 @@ class RuleAge:
 
 
 def _newest(several: Iterable[SeriesLike], tick: int) -> list[int]:
+    """Return the timestamp of each series' newest sample at ``tick``."""
     return [sample[0] for series in several if (sample := latest(series, tick, EvaluationSettings())) is not None]
 
 
 def _absent_since(several: Iterable[SeriesLike], tick: int) -> Iterator[int]:
-    """For each rule's series that has ended, the earliest time of the last evaluation, which left no sample."""
+    """For each rule series that has ended, yield the earliest time of the last evaluation, which wrote no sample."""
     for series in several:
         end = bisect_right(series.times, tick)
         of_rule = is_rule(label(series.labels, "__name__")) or not label(series.labels, "member")
@@ -116,7 +120,7 @@ def _absent_since(several: Iterable[SeriesLike], tick: int) -> Iterator[int]:
 
 
 def _is_between_scrapes(series: SeriesLike, ups: Sequence[SeriesLike]) -> bool:
-    """A scraped sample has the time of its target's ``up``."""
+    """Return whether a series starts at a time that no ``up`` sample has, which shows that it was not scraped."""
     if not series.times or not ups:
         return False
     first = series.times[0]
@@ -124,7 +128,7 @@ def _is_between_scrapes(series: SeriesLike, ups: Sequence[SeriesLike]) -> bool:
 
 
 def _may_go_on(series: SeriesLike, tick: int, every: int) -> bool:
-    """Whether a series is marked as gone, although its next sample need not have come yet."""
+    """Return whether a series is marked as stale although its next sample may not be due yet."""
     end = bisect_right(series.times, tick)
     if not end or not is_stale(series.values[end - 1]):
         return False
@@ -134,9 +138,10 @@ def _may_go_on(series: SeriesLike, tick: int, every: int) -> bool:
 
 
 def _is_overdue(series: SeriesLike, tick: int, every: int, *, baseline_end: int) -> bool:
-    """Whether a series has missed an evaluation. Raw samples have no staleness markers, so its end is noticed later.
+    """Return whether a rule series has missed an evaluation.
 
-    A single sample shows no spacing. That matters only for a series that a fault may have started, such as a short alert.
+    Raw samples have no staleness markers, so the end of a series is detected late. A single sample shows no spacing, which
+    matters only for a series that a fault may have started, such as a short alert.
     """
     end = bisect_right(series.times, tick)
     if not end or is_stale(series.values[end - 1]):
@@ -149,10 +154,10 @@ def _is_overdue(series: SeriesLike, tick: int, every: int, *, baseline_end: int)
 
 
 def _rests_on(storage: Storage, by: int, every: int) -> int:
-    """The oldest of the members' last scrapes by then; an interval before, if there is none.
+    """Return the oldest of the members' latest scrapes at a time, or one interval earlier if there is none.
 
-    After a stall or a restart, Prometheus evaluates rules on the scrapes from before, however old those are. A target is left
-    out only if the others have been scraped several times without it.
+    After a stall or a restart, Prometheus evaluates rules on earlier scrapes, however old they are. A target is ignored only if
+    the others have been scraped several times without it.
     """
     scrapes = [recent for series in storage.named(_UP) if (recent := last_written(series, by, _SCRAPES_WITHOUT))]
     since = max((times[0] for times in scrapes if len(times) == _SCRAPES_WITHOUT), default=0)

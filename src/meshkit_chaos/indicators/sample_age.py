@@ -1,4 +1,4 @@
-"""How old the samples of one query are, where a target puts its own timestamps on them. Pure."""
+"""The age of the samples that a query reads, for targets that put their own timestamps on samples."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ from meshkit_chaos.slo import Duration
 
 _MS: Final = 10**6
 _ALWAYS_USABLE_NS: Final = 2 * 10**9
-"""Exporters cache for a moment and clocks differ a little. That only widens the measured intervals."""
+"""The age up to which a sample is always usable. Brief caching and small clock offsets only widen measurements."""
 
 
 class SampleAge:
-    """``sampling_began`` is the start of the run's first round."""
+    """A check of the exporters' own timestamps on one query's samples. ``sampling_began`` is the first round's start."""
 
     def __init__(self, evaluator: Evaluator, *, sampling_began: int) -> None:
         self._evaluator, self._began = evaluator, sampling_began
@@ -27,9 +27,9 @@ class SampleAge:
         self._read: dict[Labels, bool] = {}
 
     def oldest(self, storage: Storage, a_round: Round, facts: Facts) -> tuple[int, str]:
-        """When the oldest sample that the query reads was taken, and why that is too long ago (empty if it is not).
+        """Return when the query's oldest sample was taken, and why that is too long ago (empty if it is not).
 
-        A sample from before the run, or from before the latest injection or undo, says nothing about the present state.
+        A sample from before the run, or from before the latest injection or revert, is no evidence of the present state.
         """
         settings = self._evaluator.settings
         stamped = ((taken, labels) for labels, taken in own_timestamps(storage, a_round.tick, settings) if self._reads(labels))
@@ -47,6 +47,7 @@ class SampleAge:
         )
 
     def _reads(self, labels: Labels) -> bool:
+        """Return whether the query selects the series with these labels, other than inside ``timestamp()``."""
         if labels not in self._read:
             self._read[labels] = any(self._evaluator.view.selects(one, labels) for one in self._selectors)
         return self._read[labels]

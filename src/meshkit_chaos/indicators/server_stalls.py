@@ -1,4 +1,4 @@
-"""Signs in its own samples that a Prometheus stood still or was restarted. Pure."""
+"""Detection of a stalled or restarted Prometheus from its own samples."""
 
 from __future__ import annotations
 
@@ -13,17 +13,17 @@ from meshkit_chaos.promql.series import is_stale
 _GAP: Final = 2.5
 """The number of scrape intervals without any scrape that count as a stall."""
 _OVERRUN: Final = 1.5
-"""A scrape's timeout is at most one interval, so a scrape of this many intervals was held up in the server."""
+"""The scrape duration, in intervals, that indicates a stalled server. A timeout is at most one interval."""
 
 
 def last_written(series: SeriesLike, by: int, count: int) -> list[int]:
-    """The times of the last samples that are no staleness markers, oldest first."""
+    """Return the times of the last ``count`` samples up to a time, oldest first and without staleness markers."""
     end = bisect_right(series.times, by)
     return [series.times[place] for place in range(max(0, end - 2 * count), end) if not is_stale(series.values[place])][-count:]
 
 
 def resumed(storage: Storage, tick: int, every: int) -> bool:
-    """Whether the newest scrape is the first one after a time in which no target was scraped."""
+    """Return whether the newest scrape is the first after a period in which no target was scraped."""
     recent = [times for series in storage.named("up") if (times := last_written(series, tick, 4))]
     gaps = [(times[-2], times[-1], _spacing(times, every)) for times in recent if len(times) > 2]
     return any(
@@ -35,7 +35,7 @@ def resumed(storage: Storage, tick: int, every: int) -> bool:
 
 
 def scrape_overran(storage: Storage, tick: int, every: int) -> bool:
-    """Whether the newest scrape of a target took longer than its timeout can be."""
+    """Return whether the newest scrape of any target took longer than its timeout allows."""
     for series in storage.named("scrape_duration_seconds"):
         sample, times = latest(series, tick, EvaluationSettings()), last_written(series, tick, 4)
         if sample is not None and len(times) > 1 and sample[1] * 10**9 > _OVERRUN * _spacing(times, every):
@@ -44,5 +44,5 @@ def scrape_overran(storage: Storage, tick: int, every: int) -> bool:
 
 
 def _spacing(times: list[int], every: int) -> int:
-    """A server may scrape less often than the environment says."""
+    """Return the observed scrape interval, which is at least ``every``. A server may scrape less often than configured."""
     return max(every, min(later - earlier for earlier, later in pairwise(times)))

@@ -1,1 +1,1 @@
-"""The record of a run: facts, append-only, right at every line. Everything else is derived from it."""
+"""The append-only record of a run, which is valid after every line. All results are derived from it."""

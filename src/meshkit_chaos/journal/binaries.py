@@ -1,6 +1,6 @@
-"""What is known of an executable file: facts that a run records beside its members, and that ``native`` finds out.
+"""The facts about a member's executable file that ``native`` determines and a run records.
 
-Nothing here reads a file. Facts are what the bytes show; whether that is good enough is decided by what an environment demands.
+This module reads no files. The environment's requirements decide whether the facts are acceptable.
 """
 
 from __future__ import annotations
@@ -11,12 +11,12 @@ from typing import Final, Literal
 from msgspec import Struct, field
 
 SIMULATED: Final = "simulated"
-"""What a member of a simulated mesh gives as the digest of its binary."""
+"""The binary digest that members of a simulated system report."""
 BinaryClass = Literal["native", "embeds-interpreter", "jit", "script", "archive", "packed", "damaged", "unknown"]
 
 
 def simulated(binaries: Mapping[str, str]) -> bool:
-    """Whether members were simulated, by the digests of their binaries. Nothing deployed: nothing tells."""
+    """Return whether any member was simulated, given the digests of the members' binaries. False if there are none."""
     return SIMULATED in binaries.values()
 
 

@@ -1,11 +1,10 @@
-"""Blocks of samples: what was sampled between two flushes, as bytes and back, bit for bit.
+"""Lossless encoding and decoding of sample blocks, each of which holds the samples between two flushes.
 
-Takes a ``Block`` and gives zlib-compressed JSON; takes such bytes and gives the ``Block``; joins blocks into ``Samples``.
-Refuses with ``JournalDamaged`` what is cut, altered, out of order, or larger than the limit once unpacked. The store names
-the files.
+A block is stored as zlib-compressed JSON. Data that is truncated, altered, out of order or too large raises ``JournalDamaged``.
+The store names the files.
 
 The JSON is ``{"schema":1,"rounds":[…],"series":[[labels, first time and differences, values],…]}``. A value that JSON cannot
-hold (NaN with its payload, the staleness marker, the infinities) is the 16 hex digits of its bits.
+hold (NaN with its payload, the staleness marker, the infinities) is written as the 16 hex digits of its bits.
 """
 
 from __future__ import annotations
@@ -28,12 +27,12 @@ from meshkit_chaos.slo import codec
 
 SCHEMA: Final = 1
 LARGEST: Final = 64 * 2**20
-"""Bytes one block may unpack to. A second of a three-member mesh is below 1 MB even where every metric is kept."""
+"""The maximum size of a decompressed block. One second of three members is under 1 MB, even with every metric."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Block:
-    """Rounds and samples of one flush; every series holds at least one sample, its times strictly increasing."""
+    """The rounds and samples of one flush. Every series has at least one sample, and strictly increasing times."""
 
     rounds: tuple[Round, ...]
     series: tuple[Series, ...]
@@ -44,19 +43,23 @@ class Block:
 
 
 class _SeriesForm(Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
+    """The JSON form of a series: labels, delta-encoded times, and values."""
+
     labels: tuple[tuple[str, str], ...]
     steps: list[int]
     values: list[float | str]
 
 
 class _BlockForm(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """The JSON form of a sample block."""
+
     schema: int
     rounds: tuple[Round, ...]
     series: tuple[_SeriesForm, ...]
 
 
 def encode_block(block: Block) -> bytes:
-    """Pack a block. Equal blocks give equal bytes."""
+    """Encode a sample block as compressed JSON. Equal blocks give equal bytes."""
     series = tuple(
         _SeriesForm(one.labels, list(_steps(one.times)), [_value_out(value) for value in one.values]) for one in block.series
     )
@@ -64,7 +67,7 @@ def encode_block(block: Block) -> bytes:
 
 
 def decode_block(data: bytes, *, largest: int = LARGEST) -> Block:
-    """Unpack a block; raises JournalDamaged where it is not exactly what ``encode_block`` can have written."""
+    """Decode a sample block. Raises JournalDamaged for anything that ``encode_block`` cannot have written."""
     plain = _unpack(data, largest)
     try:
         form = codec.decode(plain, _BlockForm)
@@ -82,7 +85,10 @@ def decode_block(data: bytes, *, largest: int = LARGEST) -> Block:
 
 
 def join_blocks(blocks: Iterable[Block]) -> Samples:
-    """Put blocks, in the order in which they were written, together again; raises JournalDamaged where time goes back."""
+    """Join blocks, in the order in which they were written, into one set of samples.
+
+    Raises JournalDamaged if time goes backwards.
+    """
     rounds: dict[str, list[Round]] = {}
     joined: dict[Labels, tuple[list[int], list[float]]] = {}
     for block in blocks:
@@ -115,7 +121,7 @@ def _by_name(series: Iterable[Series]) -> dict[str, tuple[Series, ...]]:
 
 
 def _unpack(data: bytes, largest: int) -> bytes:
-    """Decompress no more than the limit, whatever the bytes say."""
+    """Decompress a block up to ``max_bytes``. Raises JournalDamaged if it is larger, truncated or corrupt."""
     unpacker = zlib.decompressobj()
     try:
         plain = unpacker.decompress(data, largest + 1)
@@ -131,16 +137,18 @@ def _unpack(data: bytes, largest: int) -> bytes:
 
 
 def _steps(times: Sequence[int]) -> Iterator[int]:
-    """The first time, then differences: rounds are evenly spaced, so nearly all of them are equal and pack to nothing."""
+    """Yield the first time, then the differences. Rounds are evenly spaced, so these compress very well."""
     yield from times[:1]
     yield from (later - earlier for earlier, later in pairwise(times))
 
 
 def _value_out(value: float) -> float | str:
+    """Return a finite value unchanged, and any other as the 16 hex digits of its bits."""
     return value if math.isfinite(value) else struct.pack(">d", value).hex()
 
 
 def _value_in(value: float | str) -> float:
+    """Return a stored value as a float, decoding hex digits. Raises JournalDamaged if they are invalid."""
     if isinstance(value, float):
         return value
     try:
@@ -151,6 +159,7 @@ def _value_in(value: float | str) -> float:
 
 
 def _series_in(form: _SeriesForm) -> Series:
+    """Decode one series. Raises JournalDamaged if its labels, times or values are inconsistent."""
     name = _shown(form.labels)
     keys = [key for key, _ in form.labels]
     if keys != sorted(set(keys)) or "__name__" not in keys:
@@ -163,6 +172,7 @@ def _series_in(form: _SeriesForm) -> Series:
 
 
 def _check_rounds(rounds: Sequence[Round]) -> None:
+    """Raise JournalDamaged if a round has inconsistent times, or the rounds of a source are out of order."""
     last: dict[str, int] = {}
     for one in rounds:
         if not max(one.tick, one.start) <= one.end:
@@ -176,6 +186,7 @@ def _check_rounds(rounds: Sequence[Round]) -> None:
 
 
 def _check_distinct(several: Sequence[Series]) -> None:
+    """Raise JournalDamaged if two series have the same labels."""
     seen: set[Labels] = set()
     for one in several:
         if one.labels in seen:
@@ -184,6 +195,6 @@ def _check_distinct(several: Sequence[Series]) -> None:
 
 
 def _shown(labels: Labels) -> str:
-    """A series as PromQL writes it."""
+    """Format the labels of a series in PromQL notation, such as ``up{member="a"}``."""
     inside = ",".join(f'{key}="{value}"' for key, value in labels if key != "__name__")
     return f"{label(labels, '__name__')}{{{inside}}}"

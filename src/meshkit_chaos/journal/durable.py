@@ -1,6 +1,6 @@
-"""What must survive a power failure: folders that are made, and small files that are replaced. Raises OSError.
+"""Creates directories and replaces small files so that they survive a power failure. Raises OSError.
 
-A file that was synced is lost all the same while the folder that names it is not on disk, or the one that names that folder.
+A synced file can still be lost until its directory, and each new parent directory, is synced too.
 """
 
 from __future__ import annotations
@@ -12,11 +12,11 @@ from pathlib import Path
 from typing import Final
 
 _CANNOT_BE_SYNCED: Final = {errno.EINVAL, errno.ENOTSUP, errno.EACCES}
-"""A file system that knows no sync of folders, or a folder that may be written and not read: nothing more can be done there."""
+"""The errors from a file system that cannot sync directories, or from an unreadable directory. They are ignored."""
 
 
 def make_folders(folder: Path, *, mode: int = 0o777) -> None:
-    """Make a folder and whatever is missing above it, each on disk on return. ``mode`` is of the last one."""
+    """Create a directory and its missing parents, and sync them to disk. ``mode`` applies to the last one."""
     missing = [place for place in (folder, *folder.absolute().parents) if not place.exists()]
     folder.mkdir(parents=True, exist_ok=True, mode=mode)
     for made in missing:
@@ -24,7 +24,7 @@ def make_folders(folder: Path, *, mode: int = 0o777) -> None:
 
 
 def sync_folder(folder: Path) -> None:
-    """Put on disk what a folder names."""
+    """Sync a directory's entries to disk, if the file system and permissions allow it."""
     try:
         descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
         try:
@@ -37,11 +37,11 @@ def sync_folder(folder: Path) -> None:
 
 
 def write_durably(path: Path, data: bytes) -> None:
-    """Replace a file at once and for good: it is never half there."""
+    """Replace a file atomically, and sync it to disk."""
     temporary = path.with_name(f".{path.name}.new")
     descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
     try:
-        while data:  # a disk that is nearly full takes only a part
+        while data:  # a nearly full disk accepts only part of a write
             data = data[os.write(descriptor, data) :]
         os.fsync(descriptor)
     except OSError:

@@ -1,7 +1,7 @@
-"""The closed set of things that happen in a run. An event is a fact; nothing derived is ever written.
+"""The event types of a run's journal. Events are facts: nothing derived is ever written.
 
-A line of ``journal.jsonl`` is an ``Entry``: a dense ``seq`` from 0, ``t`` in monotonic nanoseconds, and one event. Intents are
-synced to disk before the act they announce, and hold all that is needed to undo it.
+A line of ``journal.jsonl`` is an ``Entry``: a consecutive ``seq`` from 0, ``t`` in monotonic nanoseconds, and one event. An
+intent is synced to disk before the action that it announces, and contains everything needed to undo that action.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ Writer = Literal["runner", "watchdog", "recover"]
 
 
 class Event(Struct, frozen=True, kw_only=True, tag_field="kind"):
-    """The root of all events; not one itself."""
+    """The base class of all journal events."""
 
 
 class RunStarted(Event, frozen=True, kw_only=True, tag="run.started"):
@@ -131,6 +131,8 @@ class FingerprintTaken(Event, frozen=True, kw_only=True, tag="fingerprint.taken"
 
 
 class TargetResolved(Event, frozen=True, kw_only=True, tag="target.resolved"):
+    """The target of a fault was resolved: ``members`` were chosen from the matching ``candidates``."""
+
     node: str
     candidates: tuple[str, ...]
     members: tuple[str, ...]
@@ -195,6 +197,8 @@ class EffectObserved(Event, frozen=True, kw_only=True, tag="effect.observed"):
 
 
 class RevertIntended(Event, frozen=True, kw_only=True, tag="revert.intended"):
+    """A fault is about to be reverted with the actions in ``calls``, which must finish by ``deadline``."""
+
     node: str
     members: tuple[str, ...]
     calls: tuple[LeverCall, ...]
@@ -239,6 +243,8 @@ class IndicatorChanged(Event, frozen=True, kw_only=True, tag="indicator.changed"
 
 
 class GuardTripped(Event, frozen=True, kw_only=True, tag="guard.tripped"):
+    """A guard rail on ``indicator`` tripped, which aborts the run."""
+
     indicator: str
     detail: str
 
@@ -254,7 +260,7 @@ class AbortDecided(Event, frozen=True, kw_only=True, tag="abort.decided"):
 
 
 DEPLOYED: Final = "somebody deployed it anew"
-"""How the detail of ``member.died`` begins where it was no death."""
+"""The prefix of the ``detail`` of a ``member.died`` event if the member was redeployed from outside the run."""
 
 
 class MemberDied(Event, frozen=True, kw_only=True, tag="member.died"):
@@ -282,6 +288,8 @@ class EnvironmentVerified(Event, frozen=True, kw_only=True, tag="environment.ver
 
 
 class TeardownIntended(Event, frozen=True, kw_only=True, tag="teardown.intended"):
+    """The environment whose resources are tagged with ``marker`` is about to be torn down, by ``deadline``."""
+
     marker: str
     deadline: int
 
@@ -374,7 +382,7 @@ class RunFinished(Event, frozen=True, kw_only=True, tag="run.finished"):
 
 
 class Unknown(Struct, frozen=True, kw_only=True):
-    """An event kind of a newer version, kept as it was."""
+    """An event of a kind that only a newer version knows, with its data preserved."""
 
     kind: str
     data: dict[str, Any]
@@ -426,6 +434,8 @@ AnyEvent = (
 
 
 class Entry(Struct, frozen=True, kw_only=True):
+    """One line of the journal: its sequence number, its time in monotonic nanoseconds, and its event."""
+
     seq: int
     t: int
     event: AnyEvent | Unknown

@@ -1,7 +1,7 @@
-"""What is recorded of the machine that a run is made on, as series beside the members' own.
+"""The names of the metrics that a run records about the machine that it runs on.
 
-They are rounds of one more source: readers that do not know it pass them over. A record without them tells nothing of its
-machine.
+They are stored as the rounds of an extra source, which readers that do not know it ignore. A record without them has no data on
+its machine.
 """
 
 from __future__ import annotations
@@ -9,17 +9,20 @@ from __future__ import annotations
 from typing import Final
 
 MACHINE: Final = "(machine)"
-"""The source's name; no probe can be called so."""
+"""The name of the source of machine metrics. It is not a valid probe name."""
 
 PROCESSOR: Final = "meshkit_chaos_machine_processor_seconds"
-"""Processor time so far: ``of`` all that ran, the members alone, nobody (idle), and what the host took away."""
+"""Cumulative CPU time, by the label ``of``: all processes, the members, ``nobody`` (idle), ``host`` (stolen)."""
 WAITED: Final = "meshkit_chaos_machine_waited_seconds"
-"""For how long so far somebody waited ``for`` processor, memory or disk: the kernel's ``/proc/pressure``."""
+"""Cumulative time in which processes waited ``for`` CPU, memory or disk, from the kernel's ``/proc/pressure``."""
 MEMORY: Final = "meshkit_chaos_machine_memory_bytes"
-"""Memory in use now, ``of`` all and of the members alone, and what nobody uses."""
+"""Current memory use, by the label ``of``: all processes, the members, and ``nobody`` (available)."""
 HELD_UP: Final = "meshkit_chaos_machine_members_waited_seconds"
-"""For how long so far the threads of members were ready and did not run: of the one that waited longest."""
+"""Cumulative time in which a member's threads were runnable but not running, for the member that waited longest."""
 UNTHROTTLED: Final = "processor-unthrottled"
-"""A second ``for`` of ``HELD_UP``, from the first CPU limit on: the same without the processes that a fault throttles."""
+"""A second ``for`` value of ``MEMBER_WAIT_SECONDS`` that excludes throttled processes.
+
+It is recorded from the first CPU limit onwards.
+"""
 DISK: Final = "meshkit_chaos_machine_disk_bytes"
-"""What was read from and written to disks so far, ``of`` all and of the members alone."""
+"""Cumulative bytes read from and written to disks, by the label ``of``: all processes, and the members."""

@@ -1,4 +1,4 @@
-"""How a record tells that the server through which members are reached was away. Pure."""
+"""Finds the outages of the gateway, the server through which the members are reached, in a record."""
 
 from __future__ import annotations
 
@@ -8,13 +8,16 @@ from meshkit_chaos.journal.events import ProblemNoted
 from meshkit_chaos.journal.record import Clouded, Record
 
 GATEWAY: Final = "the way to the members"
-"""The ``where`` of such a problem."""
+"""The ``where`` value of a ``problem.noted`` event that reports a gateway outage."""
 NOTED_WITHIN_NS: Final = 3 * 10**9
-"""So long before it was noted, an outage may have begun."""
+"""How long before it was recorded a gateway outage may have begun."""
 
 
 def outages(record: Record) -> tuple[Clouded, ...]:
-    """Each lasts until the run's end: it may have taken members with it, or held a fault for longer than was planned."""
+    """Return an excused period for each gateway outage, which lasts until the end of the run.
+
+    The outage may have taken members down too, or kept a fault active for longer than planned.
+    """
     return tuple(
         Clouded(start=entry.t - NOTED_WITHIN_NS, end=record.entries[-1].t, reason=event.message)
         for entry, event in record.of(ProblemNoted)

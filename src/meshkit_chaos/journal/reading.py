@@ -1,4 +1,4 @@
-"""A run's folder → its whole Record, samples included. Nothing is required of the folder but that a journal is in it."""
+"""Reads the whole record of a run, including its samples, from a directory that contains a journal."""
 
 from __future__ import annotations
 
@@ -18,7 +18,10 @@ _LARGEST_BLOCK: Final = 64 * 1024 * 1024
 
 
 def read_record(folder: Path) -> Record:
-    """Read a run. What is torn, missing or altered becomes ``damage``. Raises JournalDamaged where there is no journal."""
+    """Read a run's journal and samples. Truncated, missing or altered parts are listed in ``damage``.
+
+    Raises JournalDamaged if there is no journal.
+    """
     entries, damage, data = read_journal(folder)
     blocks: list[Block] = []
     complaints = list(damage)
@@ -37,6 +40,7 @@ def read_record(folder: Path) -> Record:
 
 
 def _read_block(folder: Path, name: str) -> Block:
+    """Read and decode a sample block. Raises JournalDamaged if it is missing, too large or fails its digest check."""
     if not _BLOCK_NAME.fullmatch(name):
         raise JournalDamaged(f"a sample block has the invalid name {name[:80]!r}")
     path = folder / SAMPLES / name

@@ -1,4 +1,4 @@
-"""A whole record of one run as a value, and the folds that others read it through."""
+"""The record of one run as an immutable value, and the phases and fault windows derived from it."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Clouded:
-    """A spell in which what was bad tells nothing of the mesh, and why."""
+    """A period in which bad samples are not attributed to the system under test, with the reason."""
 
     start: int
     end: int
@@ -29,9 +29,10 @@ class Clouded:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Record:
-    """``damage``: what could not be read, in plain sentences. ``digest``: SHA-256 of the journal's bytes.
+    """The journal entries and samples of one run.
 
-    ``clouded``: spells that a judge looks at in this way; no part of what was recorded.
+    ``damage``: messages about the parts that could not be read. ``digest``: the SHA-256 of the journal's bytes. ``excused``:
+    periods in which bad samples count as unknown; the evaluation sets these, and they are not recorded.
     """
 
     entries: tuple[ev.Entry, ...]
@@ -42,21 +43,23 @@ class Record:
     _known: dict[str, object] = field(default_factory=dict, init=False, repr=False, compare=False)
 
     def once(self, what: str, work: Callable[[], T]) -> T:
-        """What follows from the record and from ``what`` alone, worked out when it is first asked for."""
+        """Return the value cached under ``key``, computing it on first use. It must depend only on the record and the key."""
         if what not in self._known:
             self._known[what] = work()
         return cast("T", self._known[what])
 
     def of(self, wanted: type[E]) -> Iterator[tuple[ev.Entry, E]]:
-        """Every entry whose event is of one kind, with that event."""
+        """Yield (entry, event) for every journal entry whose event has the given type."""
         for entry in self.entries:
             if isinstance(entry.event, wanted):
                 yield entry, entry.event
 
     def first(self, wanted: type[E]) -> tuple[ev.Entry, E] | None:
+        """Return the first (entry, event) with the given event type, or None."""
         return next(self.of(wanted), None)
 
     def last(self, wanted: type[E]) -> tuple[ev.Entry, E] | None:
+        """Return the last (entry, event) with the given event type, or None."""
         found = None
         for pair in self.of(wanted):
             found = pair
@@ -64,18 +67,19 @@ class Record:
 
     @property
     def started(self) -> ev.RunStarted | None:
-        """The first event, if it is what it must be."""
+        """The ``run.started`` event, or None if the journal does not begin with one."""
         head = self.entries[0].event if self.entries else None
         return head if isinstance(head, ev.RunStarted) else None
 
     @property
     def crashed(self) -> bool:
+        """Whether the journal does not end with ``run.finished``."""
         return not (self.entries and isinstance(self.entries[-1].event, ev.RunFinished))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PhaseSpan:
-    """``end`` is the last known instant for a phase that never ended."""
+    """The period of one phase of a run, in monotonic ns. A phase that never ended lasts until the last journal entry."""
 
     phase: PhaseName
     start: int
@@ -84,15 +88,15 @@ class PhaseSpan:
 
 
 def phase_spans(record: Record) -> tuple[PhaseSpan, ...]:
-    """Every phase in order; one may come again (hold, inject, hold).
+    """Return the phases of a run in order. A phase may occur more than once (hold, inject, hold).
 
-    Of several baselines the last one counts: those before it were not steady, and what was waited for is a prerequisite.
+    Only the last baseline counts as one. Earlier baselines were not steady, and count as waiting for prerequisites.
     """
     entered: list[tuple[ev.Entry, PhaseName]] = [(entry, event.phase) for entry, event in record.of(ev.PhaseEntered)]
     begun = [place for place, (_, phase) in enumerate(entered) if phase == "baseline"]
     for place in begun[:-1]:
         entered[place] = (entered[place][0], "prerequisites")
-    if not entered:  # a record cut before its first phase
+    if not entered:  # the record ends before its first phase
         return ()
     ends = [entry.t for entry, _ in entered[1:]] + [record.entries[-1].t if record.entries else 0]
     return tuple(
@@ -101,13 +105,13 @@ def phase_spans(record: Record) -> tuple[PhaseSpan, ...]:
 
 
 class FaultWindow(Struct, frozen=True, kw_only=True):
-    """One injection from its intent to the end of its revert; an instant is None where it was not reached.
+    """The timeline of one injection, from its intent to the end of its revert. A time is None if it was not reached.
 
-    ``intended`` and ``injected`` are when its levers were about to be pulled and when they were acknowledged,
-    ``revert_intended`` and ``reverted`` the same of the revert. A lever that starts a member returns once that is ready;
-    ``acted`` and ``undone`` are when it ran: ``[a0, a1]`` of the estimator end there.
-    ``restarts``: the injection itself starts its members again. They did not start before ``starting``.
-    ``seqs`` are the journal entries that say so.
+    ``intended`` and ``injected``: when the injection's lever calls began and were acknowledged. ``revert_intended`` and
+    ``reverted``: the same for the revert. A lever that starts a member returns only once the member is ready, so ``acted`` and
+    ``undone`` are when its process was running; the estimator's origin ends there. ``restarts``: the injection itself restarts
+    its members. ``starting``: the earliest time at which they can have started. ``seqs``: the journal entries of this
+    injection.
     """
 
     node: str
@@ -129,17 +133,17 @@ class FaultWindow(Struct, frozen=True, kw_only=True):
 
     @property
     def outstanding(self) -> bool:
-        """Whether it may still be in force: intended and not known to be undone."""
+        """Whether the fault may still be active, because no successful revert was recorded."""
         return self.reverted is None
 
     @property
     def silences(self) -> bool:
-        """Whether its members may be down or frozen meanwhile, so that their silence is a fact. Of an unknown kind: yes."""
+        """Whether the fault may stop or pause its members, so that they need not respond. True for an unknown fault."""
         return self.fault not in CATALOGUE or CATALOGUE[self.fault].excuses
 
 
 def fault_windows(record: Record) -> tuple[FaultWindow, ...]:
-    """Every injection that was intended, in order of intent."""
+    """Return the timeline of every injection that was intended, in order of intent. The result is cached."""
     return record.once("fault windows", lambda: _fault_windows(record))
 
 
@@ -151,7 +155,7 @@ def _fault_windows(record: Record) -> tuple[FaultWindow, ...]:
 
 
 def note_fault(windows: dict[str, FaultWindow], entry: ev.Entry) -> bool:
-    """Take one more entry into account; whether it says anything of a fault."""
+    """Apply a journal entry to the fault windows in place, and return whether the entry concerned a fault."""
     match entry.event:
         case ev.FaultIntended() as intent:
             windows[intent.node] = _opened(intent, entry.t)
@@ -167,6 +171,7 @@ def note_fault(windows: dict[str, FaultWindow], entry: ev.Entry) -> bool:
 
 
 def _opened(intent: ev.FaultIntended, t: int) -> FaultWindow:
+    """Create the fault window for an intent that was recorded at time ``t``."""
     return FaultWindow(
         node=intent.node,
         fault=intent.fault,
@@ -182,7 +187,10 @@ _WindowEvent = ev.FaultInjected | ev.FaultFailed | ev.RevertIntended | ev.Revert
 
 
 def _moved(window: FaultWindow, event: _WindowEvent, t: int) -> FaultWindow:
-    """Apply one later event; of several reverts the first intent and the last success count."""
+    """Return a fault window updated with a later event.
+
+    Of several reverts, the first intent and the last success count.
+    """
     match event:
         case ev.FaultInjected():
             return replace(window, injected=t, acted=_by(event.running, t), starting=event.starting)
@@ -197,9 +205,10 @@ def _moved(window: FaultWindow, event: _WindowEvent, t: int) -> FaultWindow:
 
 
 def _by(running: int | None, acknowledged: int) -> int:
+    """Return when an action took effect: when its member was running, if known, and at the latest when acknowledged."""
     return acknowledged if running is None else min(running, acknowledged)
 
 
 def outstanding(record: Record) -> tuple[FaultWindow, ...]:
-    """What may still be broken, newest first: the order in which to undo it."""
+    """Return the injections that may still be active, newest first, which is the order in which to revert them."""
     return tuple(reversed([window for window in fault_windows(record) if window.outstanding]))

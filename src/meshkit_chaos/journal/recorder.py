@@ -1,9 +1,8 @@
-"""Collects rounds as they come: a store that queries can read at once, and blocks for the journal.
+"""An in-memory store for the samples of a running run, which serves queries and produces blocks for the journal.
 
-Takes a round with each member's samples, of one instant or each of its own. Gives them as growing series (a PromQL
-``Storage``), as the block of everything since the last flush, and as ``Samples``. Writes staleness markers as Prometheus does:
-when a series that was there is seen to be gone, be it dropped by its member or gone with the member's failed scrape. Refuses
-time that does not go forward. Pure: no clock, no I/O.
+The samples are available as growing series (a PromQL ``Storage``), as a block of everything since the last flush, and as
+``Samples``. Staleness markers are written as in Prometheus, when a series disappears or its member's scrape fails. Time that
+does not advance is rejected. The module uses no clock and no I/O.
 """
 
 from __future__ import annotations
@@ -19,14 +18,14 @@ from meshkit_chaos.promql.series import STALE, Labels, Series, label
 
 Sample = tuple[Labels, float]
 MemberSamples = Mapping[str, Sequence[Sample]]
-"""What each member gave in one round. A member that gave nothing may be absent."""
+"""The samples of each member in one round. A member without samples may be absent."""
 
 
 @dataclass(slots=True, eq=False)
 class GrowingSeries:
-    """One series while it is recorded. ``flushed``: how many of its samples have gone into a block.
+    """A time series that is still being recorded. ``flushed`` is the number of its samples already written to a block.
 
-    Arrays hold 16 bytes a sample; objects would take five times that over a long run.
+    Arrays need 16 bytes per sample. Objects would need five times that over a long run.
     """
 
     labels: Labels
@@ -34,9 +33,10 @@ class GrowingSeries:
     values: array[float] = field(default_factory=lambda: array("d"))
     flushed: int = 0
     columns: _Columns | None = None
-    """Whose rows it grows by just now."""
+    """The row buffer that currently appends to this series, if any."""
 
     def append(self, time: int, value: float, *, columns: _Columns | None = None) -> None:
+        """Append a sample, on behalf of the row buffer ``columns`` if given. Raises ValueError if time does not advance."""
         if self.columns is not columns:
             if self.columns is not None:
                 self.columns.end()
@@ -47,14 +47,15 @@ class GrowingSeries:
         self.values.append(value)
 
     def since(self, index: int) -> Series:
+        """Return an immutable copy of the series from the sample at ``index`` onwards."""
         return Series(self.labels, tuple(self.times[index:]), tuple(self.values[index:]))
 
 
 class _Columns:
-    """The growing series of one header, and rows that are not yet in them: many at once cost less than each alone.
+    """Buffers rows for the series of one header, because appending many rows at once is cheaper.
 
-    ``_newest``: the instant of the last sample of every one of the series; None where one has grown otherwise since. So one
-    look tells for a whole row that time goes forward.
+    ``_newest`` is the time of the last sample of all these series, or None if one was appended to in another way. So one
+    comparison shows that time advances for a whole row.
     """
 
     __slots__ = ("_newest", "_times", "_values", "series")
@@ -66,7 +67,7 @@ class _Columns:
         self._values: array[float] = array("d")
 
     def append(self, row: Row) -> None:
-        """One sample for each series, which has it for certain after ``settle``."""
+        """Append one sample to each series. The samples may stay buffered until ``flush``."""
         time, values = row.time, row.values
         if len(values) != len(self.series):
             raise ValueError(f"a row of {len(values)} values stands under a header of {len(self.series)} series")
@@ -80,14 +81,14 @@ class _Columns:
         self._newest = time
 
     def extend(self, table: Table) -> None:
-        """The same for many rows. If the first may follow, all may."""
+        """Append all rows of a table. Only the time of the first row needs to be checked."""
         self.append(next(iter(table)))
         self._times.extend(table.times[1:])
         self._values.extend(table.values[len(self.series) :])
         self._newest = table.times[-1]
 
     def settle(self) -> None:
-        """Put the rows into the series."""
+        """Move the buffered rows into their series."""
         if self._times:
             for place, one in enumerate(self.series):
                 one.times.extend(self._times)
@@ -95,13 +96,13 @@ class _Columns:
             self._times, self._values = array("q"), array("d")
 
     def end(self) -> None:
-        """The same, when a series is about to grow otherwise."""
+        """Flush the rows and forget the newest time, because a series is about to be appended to in another way."""
         self.settle()
         self._newest = None
 
 
 class Recorder:
-    """Everything sampled so far; it only grows."""
+    """An append-only, in-memory store of all rounds and samples of a run."""
 
     def __init__(self) -> None:
         self._series: dict[Labels, GrowingSeries] = {}
@@ -116,7 +117,10 @@ class Recorder:
         self._unsettled: dict[Header, _Columns] = {}
 
     def add(self, round_: Round, samples: MemberSamples) -> None:
-        """Record one round. Samples of a failed member may only be what is said *about* it (``up`` 0)."""
+        """Record one round whose samples all have its tick as their time.
+
+        A member whose scrape failed may only have synthetic samples, such as ``up`` 0.
+        """
         tick = round_.tick
         timed = dict.fromkeys(self._present.get(round_.source, ()), Timed((), tick))
         for member, several in samples.items():
@@ -125,9 +129,9 @@ class Recorder:
         self.add_timed(round_, timed)
 
     def add_timed(self, round_: Round, samples: Mapping[str, Timed]) -> None:
-        """Record one round whose samples have instants of their own, all after those of the round before.
+        """Record one round whose samples have their own timestamps, all later than those of the previous round.
 
-        A member that is not named has what it had. A table brings the samples of the next rounds, too.
+        A member that is not listed keeps its series. A table also contains the samples of later rounds.
         """
         past = self._rounds.setdefault(round_.source, [])
         if past and round_.tick <= past[-1].tick:
@@ -153,7 +157,7 @@ class Recorder:
         self._unflushed.append(round_)
 
     def _opened(self, header: Header) -> _Columns:
-        """The columns of a header, noted as about to grow."""
+        """Return the row buffer of a header, and mark its series as changed since the last block."""
         columns = self._unsettled[header] = self._columns.get(header) or self._learnt(header)
         if columns not in self._touched_columns:
             self._touched_columns.add(columns)
@@ -161,6 +165,7 @@ class Recorder:
         return columns
 
     def _learnt(self, header: Header) -> _Columns:
+        """Create and cache the row buffer of a header. The cache is cleared when it is full."""
         if len(self._columns) >= MOST_HEADERS:
             self._columns.clear()
         columns = self._columns[header] = _Columns(tuple(map(self._growing, header.labels)))
@@ -174,37 +179,39 @@ class Recorder:
         return series
 
     def _mark_gone(self, before: Sequence[Header], now: Sequence[Header], at: int) -> None:
-        """A staleness marker for each series that was there before and is not now."""
+        """Append a staleness marker at time ``at`` to each series that is in ``before`` but not in ``now``."""
         present = {labels for header in now for labels in header.labels}
         for labels in dict.fromkeys(labels for header in before for labels in header.labels):
             if labels not in present:
                 series = self._growing(labels)
                 if series.columns is not None:
                     series.columns.settle()
-                # Exporters that stamp their samples themselves may be ahead of the scrape that failed.
+                # Exporters that set their own timestamps may be ahead of the scrape that failed.
                 series.append(max([at, *(time + 1 for time in series.times[-1:])]), STALE)
                 self._touched[series] = None
 
     def _settle(self) -> None:
+        """Move all buffered rows into their series."""
         for columns in self._unsettled.values():
             columns.settle()
         self._unsettled.clear()
 
     def named(self, name: str) -> Sequence[GrowingSeries]:
-        """The series of one metric name as they are now; all of them where it is empty."""
+        """Return the current series of a metric, or all series if ``name`` is empty."""
         self._settle()
         return self._named.get(name, ()) if name else tuple(self._series.values())
 
     def rounds_of(self, source: str) -> Sequence[Round]:
-        """Every round of one source so far, oldest first."""
+        """Return every round of one source so far, oldest first."""
         return self._rounds.get(source, ())
 
     @property
     def sources(self) -> tuple[str, ...]:
+        """The names of the sources that have recorded rounds."""
         return tuple(self._rounds)
 
     def take_block(self) -> Block | None:
-        """Everything since the last call; None where there was no round."""
+        """Return a block of everything recorded since the last call, or None if there was no round."""
         if not self._unflushed:
             return None
         self._settle()
@@ -216,11 +223,12 @@ class Recorder:
         return block
 
     def samples(self) -> Samples:
-        """Everything so far as a value. Series that were always sampled together share their instants."""
+        """Return an immutable snapshot of all samples. Series that were always sampled together share their timestamps."""
         self._settle()
         shared: dict[bytes, tuple[int, ...]] = {}
 
         def whole(one: GrowingSeries) -> Series:
+            """Return an immutable copy of a series, which shares its timestamps with identical ones."""
             instants = one.times.tobytes()
             if instants not in shared:
                 shared[instants] = tuple(one.times)

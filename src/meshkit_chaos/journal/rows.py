@@ -1,8 +1,8 @@
-"""Samples that belong together: what several series were at one instant, as a row under a shared header. Values only.
+"""Compact value types for samples: the values of many series at one time, as a row under a shared header.
 
-A member that is scraped gives hundreds of series at the same instant, again and again the same ones. So their label sets are
-said once, in a ``Header``, and each scrape is a ``Row`` of numbers. Who reads rows may remember what it learned of a header:
-headers are compared by identity, which costs nothing however many labels there are.
+A member returns the same hundreds of series in every scrape. So their label sets are stored once in a ``Header``, and each
+scrape is a ``Row`` of numbers. Readers may cache data per header, because headers are compared by identity, which is cheap
+however many labels there are.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from meshkit_chaos.promql.series import Labels, label
 
 
 class Header:
-    """The series of rows, in the order of their values. ``names``: their metric names, in the same order."""
+    """The label sets of the series in a row, in the order of their values. ``names`` holds their metric names."""
 
     __slots__ = ("_places", "labels", "names")
 
@@ -28,7 +28,7 @@ class Header:
         self._places: dict[str, tuple[int, ...]] = {}
 
     def places(self, name: str) -> tuple[int, ...]:
-        """Where the series of a metric stand."""
+        """Return the column indices of the series of a metric."""
         found = self._places.get(name)
         if found is None:
             found = self._places[name] = tuple(place for place, one in enumerate(self.names) if one == name)
@@ -36,7 +36,7 @@ class Header:
 
 
 class Row(Struct, frozen=True, gc=False):
-    """What the series of a header were at one instant, in ns."""
+    """The values of a header's series at one time, in ns."""
 
     time: int
     header: Header
@@ -44,7 +44,7 @@ class Row(Struct, frozen=True, gc=False):
 
 
 def rows_of(header: Header, times: Sequence[int], columns: Collection[Sequence[float]]) -> list[Row]:
-    """Series with the same instants as rows. Values are copied from array to array, and never become objects."""
+    """Transpose series with the same timestamps into rows. Values are copied between arrays, and never boxed."""
     width = len(columns)
     table = array("d", [0]) * (width * len(times))
     for place, column in enumerate(columns):
@@ -53,7 +53,7 @@ def rows_of(header: Header, times: Sequence[int], columns: Collection[Sequence[f
 
 
 class Table(Struct, frozen=True, gc=False):
-    """Rows of one header without an object for each: their increasing instants, and their values row after row."""
+    """Many rows of one header without an object for each: their increasing times, and their values in row order."""
 
     header: Header
     times: array[int]
@@ -65,10 +65,10 @@ class Table(Struct, frozen=True, gc=False):
 
 
 class Timed(Struct, frozen=True, gc=False):
-    """What a member gave in one round: rows in the order of their instants, no two of one series at the same one.
+    """One member's samples in one round, as rows in time order. No series has two samples at the same time.
 
-    ``at``: when what is not there any more was seen to be gone. ``present``: what is there, with a new sample or without;
-    None where it is what has one.
+    ``at``: when missing series were seen to be gone. ``present``: the headers that still exist, with or without a new sample;
+    None means exactly those with a new sample.
     """
 
     rows: Sequence[Row] | Table
@@ -77,7 +77,7 @@ class Timed(Struct, frozen=True, gc=False):
 
     @classmethod
     def of(cls, samples: Iterable[tuple[Labels, int, float]], *, at: int) -> Timed:
-        """From single samples, oldest first."""
+        """Build rows from individual (labels, time, value) samples, given oldest first."""
         rows = []
         for time, several in groupby(samples, key=lambda sample: sample[1]):
             together = tuple(several)
@@ -87,28 +87,29 @@ class Timed(Struct, frozen=True, gc=False):
 
     @property
     def headers(self) -> list[Header]:
-        """Those of its rows."""
+        """The headers of the rows."""
         return [self.rows.header] if isinstance(self.rows, Table) else [row.header for row in self.rows]
 
     @property
     def samples(self) -> Iterator[tuple[Labels, int, float]]:
-        """Sample by sample."""
+        """The individual samples, as (labels, time, value)."""
         for row in self.rows:
             for labels, value in zip(row.header.labels, row.values, strict=True):
                 yield labels, row.time, value
 
 
 MOST_HEADERS: Final = 4_096
-"""So many are remembered; a mesh whose series come and go for ever must not fill the memory."""
+"""The size limit of header caches, so that a system whose series keep changing cannot fill the memory."""
 
 
 class Headers:
-    """One header for each tuple of label sets, until there are too many; then it begins anew."""
+    """Interns one header for each tuple of label sets. The cache is cleared when it is full."""
 
     def __init__(self) -> None:
         self._known: dict[tuple[Labels, ...], Header] = {}
 
     def of(self, labels: tuple[Labels, ...]) -> Header:
+        """Return the shared header for these label sets, creating it on first use."""
         header = self._known.get(labels)
         if header is None:
             if len(self._known) >= MOST_HEADERS:

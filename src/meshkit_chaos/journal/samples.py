@@ -1,8 +1,8 @@
-"""Samples as the judge reads them: rounds and series. A value, built by the store and by tests alike.
+"""The immutable sample data that the evaluation reads: rounds and series.
 
-A *round* is one tick of one source (``scrape`` or a probe's name): all members asked at once. A sample's instant is its round's
-tick; where another server scraped, it is the sample's own, and the tick is the last of the round. Staleness markers stand where
-a series ended or its member's scrape failed, as Prometheus writes them.
+A *round* is one tick of one source (``scrape`` or a probe's name), in which all members are queried at once. A sample's time is
+its round's tick. With an external metrics server, each sample has its own time, and the tick is the round's last. As in
+Prometheus, staleness markers show where a series ended or its member's scrape failed.
 """
 
 from __future__ import annotations
@@ -16,16 +16,17 @@ from meshkit_chaos.promql.series import Series
 
 
 class Round(Struct, frozen=True, kw_only=True):
-    """``tick`` ≤ ``start`` ≤ ``end``, monotonic ns: when it was due, when its first request left, when its last answer came.
+    """One scrape or probe of all members, with its timing and failures. Times are monotonic ns.
 
-    Where another server scraped: ``start`` ≤ ``tick`` ≤ ``end``: the earliest that its first sample can have been taken, the
-    instant of its last sample, the latest that this can have been taken. ``doubt``: why such a round tells nothing at all.
+    ``tick`` ≤ ``start`` ≤ ``end``: when the round was due, when its first request was sent, and when its last response arrived.
+    With an external metrics server, ``start`` ≤ ``tick`` ≤ ``end``: the earliest possible time of its first sample, the
+    timestamp of its last sample, and the latest possible time of that sample. ``doubt``: why such a round is unusable.
 
-    ``failed`` maps members whose scrape gave nothing usable to the cause. A probe that *failed* is not there: it is a sample of
-    value 0, and ``received`` says what it got. Only a probe whose result is unknown, because of trouble in the instrument, is.
+    ``failed`` maps each member whose scrape gave nothing usable to the cause. A probe is listed there only if a problem in the
+    tool made its result unknown. A probe that failed is a sample with the value 0, and ``received`` holds its response.
 
-    ``stalled``: for how long the runner was stalled during the round, in ns. For a scrape, slow lookups and relays count too.
-    ``took``: how long the slowest member that answered our own scrape needed for that, in ns.
+    ``stalled``: how long the runner was stalled during the round; for a scrape, slow lookups and relays count too. ``took``:
+    the response time of the slowest member that answered the built-in scrape.
     """
 
     source: str
@@ -41,15 +42,17 @@ class Round(Struct, frozen=True, kw_only=True):
 
 @dataclass(frozen=True, slots=True)
 class Samples:
-    """Everything that was sampled in a run: rounds by source, oldest first; series by metric name."""
+    """All samples of a run: the rounds by source, oldest first, and the series by metric name."""
 
     rounds: Mapping[str, tuple[Round, ...]] = field(default_factory=dict)
     series: Mapping[str, tuple[Series, ...]] = field(default_factory=dict)
 
     def rounds_of(self, source: str) -> Sequence[Round]:
+        """Return the rounds of one source, oldest first."""
         return self.rounds.get(source, ())
 
     def named(self, name: str) -> Sequence[Series]:
+        """Return the series of a metric, or all series if ``name`` is empty."""
         if name:
             return self.series.get(name, ())
         return tuple(series for several in self.series.values() for series in several)

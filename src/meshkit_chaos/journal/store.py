@@ -1,7 +1,7 @@
-"""The append-only store of one run: ``journal.jsonl`` and the sample blocks beside it.
+"""Reads and writes the append-only files of one run: ``journal.jsonl`` and its sample blocks.
 
-One writer at a time, held by a lock that dies with its process. A second writer (watchdog, ``recover``) takes over, cuts off a
-torn last line and says so. A write that fails leaves the file as it was before it and raises ``JournalUnwritable``.
+A lock that dies with its process allows one writer at a time. A second writer (the watchdog or ``recover``) takes over, removes
+an incomplete last line, and records that. A failed write leaves the file unchanged and raises ``JournalUnwritable``.
 """
 
 from __future__ import annotations
@@ -33,11 +33,11 @@ _LONGEST_LINE: Final = 8 * 1024 * 1024
 
 Reader = Callable[[ev.Entry], None]
 Hide = Callable[[ev.AnyEvent], ev.AnyEvent]
-"""Gives an event as it may be written: without secrets."""
+"""A function that returns an event with its secrets removed."""
 
 
 class Journal:
-    """A writer. Make one with ``create`` (a new run) or ``take_over`` (an existing one).
+    """The writer of a run's journal. Use ``create`` for a new run, or ``take_over`` for an existing one.
 
     ``opening`` holds the ``run.started`` entry once this writer has written it, for readers that start to follow later.
     """
@@ -54,7 +54,7 @@ class Journal:
 
     @classmethod
     def create(cls, folder: Path, clock: Clock) -> Journal:
-        """Start the journal of a new run in ``folder``, which is made. Raises JournalUnwritable, also where one is there."""
+        """Create ``folder`` and a new journal in it. Raises JournalUnwritable, also if a journal already exists."""
         try:
             make_folders(folder)
             (folder / SAMPLES).mkdir()
@@ -67,7 +67,7 @@ class Journal:
             sync_folder(folder)
         except OSError as error:
             os.close(descriptor)
-            for begun in (JOURNAL, _RESERVE):  # an empty journal would be taken for one that was damaged
+            for begun in (JOURNAL, _RESERVE):  # an empty journal would look damaged
                 with contextlib.suppress(OSError):
                     (folder / begun).unlink(missing_ok=True)
             raise _unwritable(folder, error) from error
@@ -75,7 +75,10 @@ class Journal:
 
     @classmethod
     def take_over(cls, folder: Path, clock: Clock, *, writer: ev.Writer, reason: str) -> Journal:
-        """Go on with another process's journal. Raises BlockingIOError while that process lives, JournalUnwritable."""
+        """Continue the journal of another process, after removing any unreadable tail.
+
+        Raises BlockingIOError while that process is alive, or JournalUnwritable.
+        """
         try:
             descriptor = os.open(folder / JOURNAL, os.O_RDWR | os.O_APPEND | os.O_NOFOLLOW)
         except OSError as error:
@@ -85,7 +88,7 @@ class Journal:
             data = (folder / JOURNAL).read_bytes()
             entries, good = read_lines(data)[:2]
             cut = len(data) - good
-            if b"\n" in data[good:]:  # more than a torn last line: somebody damaged it, and what stands there is kept
+            if b"\n" in data[good:]:  # this is real damage, not just an incomplete last line, so keep a copy
                 (folder / CUT).write_bytes(data[good:])
             os.ftruncate(descriptor, good)
         except BlockingIOError:
@@ -103,21 +106,24 @@ class Journal:
         return journal
 
     def follow(self, reader: Reader) -> None:
-        """Show every further entry to a reader (console); what a reader raises is its own bug and surfaces."""
+        """Pass every further entry to a reader, such as the console. Exceptions from the reader propagate."""
         self._readers.append(reader)
 
     def hide(self, hide: Hide) -> None:
-        """Let every further event go through ``hide`` before it is written and shown."""
+        """Pass every further event through ``redact`` before it is written or shown to readers."""
         self._hide = hide
 
     def append(self, event: ev.AnyEvent, *, sync: bool = False) -> ev.Entry:
-        """Write one event; ``sync``: it is on disk on return. Raises JournalUnwritable and leaves the file as it was."""
+        """Append one event to the journal. With ``sync``, it is on disk when this returns.
+
+        On failure, raises JournalUnwritable and leaves the file unchanged.
+        """
         event = event if self._hide is None else self._hide(event)
         entry = ev.Entry(seq=self._seq, t=self._clock.monotonic_ns(), event=event)
         try:
             self._write(encode(entry) + b"\n", sync=sync)
         except OSError as error:
-            with contextlib.suppress(OSError):  # on a disk that became read-only nothing can be cut off, either
+            with contextlib.suppress(OSError):  # a disk that became read-only cannot be truncated either
                 os.ftruncate(self._descriptor, self._offset)
             raise _unwritable(self._folder, error) from error
         self._seq += 1
@@ -128,7 +134,7 @@ class Journal:
         return entry
 
     def append_from_reserve(self, event: ev.AnyEvent) -> None:
-        """Write one event, synced, and use the kept space where there is no other. Raises JournalUnwritable."""
+        """Append and sync one event, releasing the reserved disk space if necessary. Raises JournalUnwritable."""
         try:
             self.append(event, sync=True)
         except JournalUnwritable:
@@ -136,7 +142,7 @@ class Journal:
             self.append(event, sync=True)
 
     def write_block(self, data: bytes) -> str:
-        """Write a sample block, synced, and give its name. Raises JournalUnwritable."""
+        """Write and sync a sample block, and return its file name. Raises JournalUnwritable."""
         name = hashlib.sha256(data).hexdigest()[:32]
         path = self._folder / SAMPLES / name
         try:
@@ -151,11 +157,12 @@ class Journal:
         return name
 
     def release_reserve(self) -> None:
-        """Give back the space kept for bad times, so that the record of a rollback fits on a full disk."""
+        """Free the reserved disk space, so that the record of a rollback fits on a full disk."""
         with contextlib.suppress(OSError):
             (self._folder / _RESERVE).unlink(missing_ok=True)
 
     def close(self) -> None:
+        """Free the reserved disk space, and close and unlock the journal."""
         self.release_reserve()
         if self._descriptor >= 0:
             os.close(self._descriptor)
@@ -168,10 +175,11 @@ class Journal:
         self.close()
 
     def _write(self, line: bytes, *, sync: bool) -> None:
+        """Write a whole line to the journal, and sync it if requested. Raises OSError, also if the file was deleted."""
         written = 0
         while written < len(line):
             written += os.write(self._descriptor, line[written:])
-        if os.fstat(self._descriptor).st_nlink == 0:  # somebody deleted it: what is written now, nobody will read
+        if os.fstat(self._descriptor).st_nlink == 0:  # the file was deleted, so this line could never be read
             raise FileNotFoundError(errno.ENOENT, "the journal was deleted")
         if sync:
             os.fsync(self._descriptor)
@@ -179,6 +187,7 @@ class Journal:
 
 
 def _reserve(folder: Path) -> None:
+    """Allocate a placeholder file, which is deleted to make space for the journal if the disk fills up."""
     descriptor = os.open(folder / _RESERVE, os.O_WRONLY | os.O_CREAT, 0o600)
     try:
         os.posix_fallocate(descriptor, 0, _RESERVE_BYTES)
@@ -187,6 +196,7 @@ def _reserve(folder: Path) -> None:
 
 
 def _unwritable(folder: Path, error: OSError) -> JournalUnwritable:
+    """Convert an OS error to a JournalUnwritable error with a plain cause and a hint."""
     causes = {
         errno.ENOSPC: "the disk is full",
         errno.EDQUOT: "the quota is used up",
@@ -205,9 +215,10 @@ def _unwritable(folder: Path, error: OSError) -> JournalUnwritable:
 
 
 def read_lines(data: bytes, *, first: int = 0) -> tuple[list[ev.Entry], int, tuple[str, ...]]:
-    """Read entries from seq ``first`` on, the offset behind the last good line, and what is wrong with the rest.
+    """Parse journal lines whose ``seq`` starts at ``first``.
 
-    A torn last line (no newline, or not JSON) is what a crash leaves; anything else that cannot be read ends the record there.
+    Return the entries, the offset after the last valid line, and what is wrong with the rest. A crash can leave an incomplete
+    last line. Any other unreadable line also ends the record.
     """
     entries: list[ev.Entry] = []
     offset = 0
@@ -227,6 +238,7 @@ def read_lines(data: bytes, *, first: int = 0) -> tuple[list[ev.Entry], int, tup
 
 
 def _read_line(line: bytes, *, expected: int) -> ev.Entry | str:
+    """Parse one journal line whose ``seq`` must be ``expected``. Return the entry, or a description of the problem."""
     if len(line) > _LONGEST_LINE:
         return f"is longer than {_LONGEST_LINE} bytes"
     try:
@@ -251,7 +263,10 @@ _KINDS: Final = frozenset(kind.__struct_config__.tag for kind in ev.AnyEvent.__a
 
 
 def read_journal(folder: Path) -> tuple[list[ev.Entry], tuple[str, ...], bytes]:
-    """Read a run's journal without its samples. Raises JournalDamaged where there is none."""
+    """Read a run's journal without its samples, and return its entries, any damage, and its raw bytes.
+
+    Raises JournalDamaged if there is no journal.
+    """
     path = folder / JOURNAL
     if not path.is_file() or path.is_symlink():
         raise JournalDamaged(

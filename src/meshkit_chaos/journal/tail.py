@@ -1,4 +1,4 @@
-"""Follow a journal that another process writes."""
+"""Follows a journal that another process is writing."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from meshkit_chaos.journal.store import JOURNAL, read_lines
 
 
 class JournalTail:
-    """Keeps what it has read, also when the journal is deleted afterwards."""
+    """An incremental reader of a run's journal. It keeps what it has read, even if the file is deleted later."""
 
     def __init__(self, run_folder: Path) -> None:
         self._path = run_folder / JOURNAL
@@ -20,14 +20,16 @@ class JournalTail:
 
     @property
     def finished(self) -> bool:
+        """Whether the last entry read is ``run.finished``."""
         return bool(self._entries) and isinstance(self._entries[-1].event, ev.RunFinished)
 
     @property
     def record(self) -> Record:
+        """The entries read so far, as a record without samples."""
         return Record(entries=tuple(self._entries))
 
     def read(self) -> list[ev.Entry]:
-        """The entries that were appended since the last call."""
+        """Return the entries that were appended since the last call."""
         with contextlib.suppress(OSError), self._path.open("rb") as file:
             file.seek(self._offset)
             entries, read, _ = read_lines(file.read(), first=len(self._entries))

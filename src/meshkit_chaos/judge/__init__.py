@@ -1,4 +1,5 @@
-"""A record → its verdict: assumptions, the convergence estimator, objectives, repeats. Pure; judges again any time.
+"""Computes verdicts from records: assumptions, recovery times, objectives and repeats.
 
-The way in is ``judge.judge``. Nothing is imported here: who only reads verdicts, as the gate does, loads no evaluator.
+A record can be evaluated again at any time. The entry point is ``judge.judge``. Nothing is imported here, so code that only
+reads verdicts, such as the gate, loads no evaluator.
 """

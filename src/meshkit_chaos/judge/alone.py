@@ -1,6 +1,6 @@
-"""Runs in which nothing is done to the mesh: that this is so, and for how long, stands where others tell that a fault bit.
+"""Findings for runs without faults, which replace the finding that a fault took effect.
 
-Takes a record; gives one finding. Such a run asks for no steady state: how steady the mesh is by itself, is its question.
+A scenario without faults requires no steady state, because its purpose is to measure how steady the system is.
 """
 
 from __future__ import annotations
@@ -16,17 +16,17 @@ from meshkit_chaos.judge.struck import struck
 from meshkit_chaos.judge.verdict import Finding
 
 LEFT_ALONE: Final = "left-alone"
-"""The id of the finding."""
+"""The id of the finding for a run without faults."""
 
 
 def left_alone(record: Record) -> bool:
-    """Whether the scenario has no fault, and none came."""
+    """Return whether the scenario has no faults and none was injected."""
     started = record.started
     return started is not None and started.plan.scenario.quiet and started.plan.quiet and not fault_windows(record)
 
 
 def watched_alone(record: Record) -> Iterator[Finding]:
-    """For how long it was left alone. A run that ended before its first wait says nothing of the mesh."""
+    """Yield a finding on how long the system was observed without faults. It is inconclusive if no wait began."""
     spans = spans_of(record, "hold")
     evidence = tuple(span.seq for span in spans)
     if spans:
@@ -37,7 +37,7 @@ def watched_alone(record: Record) -> Iterator[Finding]:
 
 
 def left_out(record: Record) -> Iterator[Finding]:
-    """Of a control run: which faults would have come. One that did not come to its first says nothing of the mesh."""
+    """Yield a finding that lists the faults that a control run left out. It is inconclusive if it reached none."""
     windows = struck(record)
     evidence = tuple(seq for window in windows for seq in window.seqs)
     if windows:

@@ -1,8 +1,8 @@
-"""What must be true of a run before its objectives say anything, judged first and by name.
+"""Checks the assumptions that must hold before a run's objectives mean anything.
 
-Takes a record and the scenario; gives findings: the record is whole, the steady state held before the fault, the fault bit.
-Only facts that the fault cannot cause count here; traffic that vanishes during the fault is for the objectives. A run that
-never came to its scenario (deployment failed, a prerequisite false) gives one finding ``not-run`` with the reason.
+The record must be intact, the steady state must hold before the fault, and the fault must take effect. Only facts that the
+fault cannot cause count here: traffic that vanishes during the fault is left to the objectives. A run that never reached its
+scenario, because of a failed deployment or prerequisite, gets one ``not-run`` finding with the reason.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ _HELD_HINT = (
 
 
 def secrets_kept(record: Record) -> Iterator[Finding]:
-    """Whether a secret was found in the run's own output: such a record must not be passed on, let alone believed."""
+    """Yield an ``invalid`` finding if a secret leaked into the run's output, which must then not be shared or trusted."""
     leaks = [(entry.seq, event) for entry, event in record.of(ev.SecretLeaked)]
     if leaks:
         told = listed(dict.fromkeys(f"{event.secret} in {event.file}" for _, event in leaks))
@@ -45,7 +45,7 @@ def secrets_kept(record: Record) -> Iterator[Finding]:
 
 
 def not_run(record: Record) -> Finding | None:
-    """Why the scenario never began, where it did not: deployment failed, or a prerequisite was false."""
+    """Return a ``not-run`` finding if the deployment failed or a prerequisite was not met, or else None."""
     for entry, failed in record.of(ev.DeployFailed):
         return assumption("deployed", "not-run", f"the environment could not be deployed: {failed.reason}", (entry.seq,))
     wrong = [(entry.seq, checked) for entry, checked in record.of(ev.PrerequisiteChecked) if not checked.held]
@@ -56,7 +56,7 @@ def not_run(record: Record) -> Finding | None:
 
 
 def prerequisites_checked(record: Record) -> Iterator[Finding]:
-    """Whether every planned prerequisite was checked before the fault; a check that was left out has not held."""
+    """Yield a finding on whether every planned prerequisite was checked. A skipped check does not count as met."""
     if record.started is None:
         return
     planned = len(record.started.plan.scenario.prerequisites)
@@ -69,7 +69,7 @@ def prerequisites_checked(record: Record) -> Iterator[Finding]:
 
 
 def record_whole(record: Record) -> Finding:
-    """The journal begins with a known ``run.started``, its lines are dense and in order, and nothing of it is damaged."""
+    """Check that the journal starts with a supported ``run.started``, and is complete, ordered and undamaged."""
     complaints = list(record.damage)
     started = record.started
     if started is None:
@@ -86,7 +86,7 @@ def record_whole(record: Record) -> Finding:
 
 
 def steady_state(record: Record, scenario: Scenario) -> Iterator[Finding]:
-    """Each indicator of the steady state was good in every round of the baseline, of which there were at least two."""
+    """Yield a finding for each steady-state indicator. It must be good in all baseline rounds, and in at least two."""
     span = _baseline(record)
     if span is None:
         yield assumption(
@@ -106,7 +106,7 @@ def steady_state(record: Record, scenario: Scenario) -> Iterator[Finding]:
 
 
 def _baseline(record: Record) -> PhaseSpan | None:
-    """The stretch that was found steady; where none was, all the time in which one was waited for."""
+    """Return the baseline that was steady or, if none was, the whole time spent waiting for one."""
     span = next((span for span in phase_spans(record) if span.phase == "baseline"), None)
     if span is None or all(event.held for _, event in _checks(record, span)):
         return span
@@ -114,10 +114,12 @@ def _baseline(record: Record) -> PhaseSpan | None:
 
 
 def _checks(record: Record, span: PhaseSpan) -> list[tuple[int, ev.SteadyStateChecked]]:
+    """Return the steady-state checks recorded after the start of ``span``, with their sequence numbers."""
     return [(entry.seq, event) for entry, event in record.of(ev.SteadyStateChecked) if entry.seq > span.seq]
 
 
 def _steady(record: Record, scenario: Scenario, indicator: Indicator, span: PhaseSpan) -> Finding:
+    """Judge whether one indicator was good throughout the baseline ``span``, and add hints if it was not."""
     points = without_lost([one for one in series_of(record, indicator) if one.start >= span.start and one.end <= span.end])
     checked = [(seq, event) for seq, event in _checks(record, span) if event.indicator == indicator.name]
     evidence = (span.seq, *(seq for seq, _ in checked))
@@ -138,15 +140,17 @@ def _steady(record: Record, scenario: Scenario, indicator: Indicator, span: Phas
 
 
 def _no_stretch(record: Record, scenario: Scenario) -> str:
+    """Explain that no steady period of the required length occurred within the allowed time."""
     steady, moment = scenario.steady_state, record.started.plan.moment if record.started else Duration(0)
     wait = f" ({steady.lasting} plus the injection offset)" if moment.ns else ""
     return f"no steady period of {steady.lasting + moment}{wait} occurred within {steady.within + moment}"
 
 
 def _proving(record: Record, scenario: Scenario, span: PhaseSpan) -> PhaseSpan:
-    """The stretch in which every round must be known: where the strike is spread, the one directly before it.
+    """Return the part of the baseline in which no round may be unknown.
 
-    It is as long as a baseline is to be. A round that is lost earlier says nothing against it; one that is bad does.
+    With an injection offset, this is the period of ``steady_state.for`` right before the injection. Earlier rounds may be lost,
+    but must not be bad.
     """
     if record.started is None or not record.started.plan.moment.ns:
         return span
@@ -156,6 +160,10 @@ def _proving(record: Record, scenario: Scenario, span: PhaseSpan) -> PhaseSpan:
 def _steadiness(
     points: Sequence[IndicatorPoint], proving: PhaseSpan, indicator: Indicator, refused: str, share: float
 ) -> tuple[VerdictName, str]:
+    """Return the verdict and its explanation for one indicator's baseline points.
+
+    Unknown points count only within ``required``. ``live_failure`` is the failure that the runner itself recorded, if any.
+    """
     name = indicator.name
     bad = [point for point in points if point.state == "bad"]
     if any(point.state == "good" for point in points):
@@ -181,12 +189,12 @@ def _steadiness(
 
 
 def _unwatched(record: Record, scenario: Scenario, indicator: Indicator, span: PhaseSpan, proving: PhaseSpan) -> str:
-    """What of the baseline was not watched: missing rounds, or a baseline that was cut short."""
+    """Describe missing samples or a baseline that was too short, or return an empty string if it was fully observed."""
     every = every_of(record, indicator)
     wanted = scenario.steady_state.lasting.ns + (record.started.plan.moment.ns if record.started else 0)
     if span.end - span.start + _LEAST_ROUNDS * every < wanted:
         return f"the baseline lasted {say(span.end - span.start)} instead of {say(wanted)}"
-    # A round of a recording rule reaches back to an earlier scrape, and is not missing for that.
+    # A round of a recording rule refers to an earlier scrape, which does not make it missing.
     inside = [one for one in series_of(record, indicator) if max(one.start, one.tick) >= proving.start and one.end <= span.end]
     near = tuple(without_lost(inside))
     missing = missing_rounds(instants_of(near, indicator.band), every=every, start=proving.start, end=span.end)
@@ -196,7 +204,7 @@ def _unwatched(record: Record, scenario: Scenario, indicator: Indicator, span: P
 
 
 def faults_bit(record: Record) -> Iterator[Finding]:
-    """Every planned fault was injected (or the run stopped first, which its outcome says), and was seen to bite each member."""
+    """Yield a finding for each planned fault on whether it was injected and took effect on every target."""
     started = record.started
     if started is None:
         return
@@ -209,6 +217,7 @@ def faults_bit(record: Record) -> Iterator[Finding]:
 
 
 def _bit(record: Record, node: InjectNode, window: FaultWindow | None) -> Finding:
+    """Judge whether the fault of one inject node was injected, took effect on all targets, and lasted."""
     name = f"fault-bit-{node.id}"
     failed = [(entry.seq, event.reason) for entry, event in record.of(ev.FaultFailed) if event.node == node.id]
     if failed:
@@ -223,7 +232,7 @@ def _bit(record: Record, node: InjectNode, window: FaultWindow | None) -> Findin
         sentence = f"the fault {window.fault} ({node.id}) is unknown here, so the run cannot be evaluated"
         hint = "install its plug-in, or the version of meshkit-chaos that recorded the run"
         return assumption(name, "inconclusive", sentence, evidence, hint=hint)
-    has_toll = CATALOGUE[window.fault].toll is not None  # whether it bit is told at its end
+    has_toll = CATALOGUE[window.fault].toll is not None  # its effect is determined at its end
     if window.silences and not has_toll and (ended := _ended_early(record, window)):
         told = listed(f"{event.member} after {say(entry.t - window.injected)}: {event.detail}" for entry, event in ended)
         sentence = f"the fault ended early: {node.step.fault} ({node.id}) stopped affecting {told}"
@@ -249,9 +258,9 @@ def _bit(record: Record, node: InjectNode, window: FaultWindow | None) -> Findin
 
 
 def _toll_may_be_missed(record: Record, window: FaultWindow) -> bool:
-    """Whether the member may have met its limit unseen, and an indicator turned bad meanwhile.
+    """Return whether a member may have hit a fault's resource limit unnoticed while an indicator turned bad.
 
-    The kernel counts neither refused descriptors nor refused writes. Such a run cannot pass, but a failure in it stands.
+    The kernel counts neither rejected file descriptors nor rejected writes. Such a run cannot pass, but a failure in it stands.
     """
     finished = record.last(ev.RunFinished)
     if window.fault not in CATALOGUE or not CATALOGUE[window.fault].toll_may_be_missed:
@@ -263,13 +272,14 @@ def _toll_may_be_missed(record: Record, window: FaultWindow) -> bool:
 
 
 def _ended_early(record: Record, window: FaultWindow) -> list[tuple[ev.Entry, ev.EffectObserved]]:
-    """Where a member was seen to be hit, and then not any more although the fault was still held."""
+    """Return the observations in which a fault's effect on a member was gone again before the revert."""
     seen = [(entry, event) for entry, event in record.of(ev.EffectObserved) if event.node == window.node]
     bit = {event.member: entry.seq for entry, event in reversed(seen) if event.bit}
     return [(entry, event) for entry, event in seen if not event.bit and entry.seq > bit.get(event.member, entry.seq)]
 
 
 def _never_injected(record: Record, node: InjectNode, window: FaultWindow | None) -> Finding:
+    """Return the finding for a fault that was never injected: invalid if the run completed, else inconclusive."""
     evidence = window.seqs if window else ()
     if not record.crashed and isinstance(record.entries[-1].event, ev.RunFinished):
         finished = record.entries[-1].event
@@ -293,7 +303,7 @@ def assumption(
     hint: str = "",
     indicator: str = "",
 ) -> Finding:
-    """A finding about an assumption."""
+    """Build a finding about an assumption."""
     return Finding(
         about="assumption", id=name, verdict=verdict, sentence=sentence, hint=hint, evidence=evidence, indicator=indicator
     )

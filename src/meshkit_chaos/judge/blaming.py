@@ -1,11 +1,11 @@
-"""Whose doing a failure is: runs of a scenario against runs of the same without its faults. Pure.
+"""Determines whether a fault caused a failure, by comparing a scenario's runs with control runs.
 
-Takes the verdicts of both; gives, for each objective that failed, whether the mesh does it anyway, the fault does it, or that
-is open; and the findings with that said. It never touches a verdict.
+Each failed objective is attributed to the system or to the fault, or left open. The result is added to the findings, and never
+changes a verdict.
 
-The fault is blamed only where as many more failures would come by chance in at most one case of twenty, if it did nothing: by
-Fisher's exact test, whose bound holds for every repeat plan, though that stops early (R. A. Fisher, *Statistical Methods for
-Research Workers*, 5th ed., 1934, section 21.02).
+The fault is blamed only if chance would explain the extra failures in at most one case out of twenty. This is Fisher's exact
+test, whose bound holds for every repeat plan, even one that stops early (R. A. Fisher, *Statistical Methods for Research
+Workers*, 5th ed., 1934, section 21.02).
 """
 
 from __future__ import annotations
@@ -21,18 +21,18 @@ from meshkit_chaos.judge.repeats import objective_verdicts
 from meshkit_chaos.judge.verdict import Blame, Doing, Finding, Verdict
 
 LEVEL: Final = 0.05
-"""How often a fault that does nothing may be blamed for an objective, at most."""
+"""The highest probability of blaming a harmless fault for the failure of an objective."""
 
 
 def by_chance(failures: int, runs: int, *, control_failures: int, control_runs: int) -> float:
-    """The chance of at least so many of the failures among the runs with the fault, if it made no difference."""
+    """Return the probability of at least this many failures in the runs with the fault, if the fault had no effect."""
     both, every = failures + control_failures, runs + control_runs
     ways = sum(comb(both, k) * comb(every - both, runs - k) for k in range(failures, min(both, runs) + 1))
     return ways / comb(every, runs)
 
 
 def blamed(runs: Sequence[Verdict], controls: Sequence[Verdict]) -> tuple[Blame, ...]:
-    """Of each objective that failed in a run. Without a control run, nothing is said."""
+    """Determine for each failed objective whether the fault caused it. Return nothing if there are no control runs."""
     if not controls:
         return ()
     failed = dict.fromkeys(name for run in runs for name, verdict in objective_verdicts(run).items() if verdict == "fail")
@@ -40,7 +40,7 @@ def blamed(runs: Sequence[Verdict], controls: Sequence[Verdict]) -> tuple[Blame,
 
 
 def told(run: Verdict, blames: Sequence[Blame]) -> Verdict:
-    """The run with each failure's blame said where it is told."""
+    """Return the run's verdict with the attribution appended to the finding of each failed objective."""
     said = {blame.objective: blame.sentence for blame in blames}
     if not said:
         return run
@@ -48,18 +48,20 @@ def told(run: Verdict, blames: Sequence[Blame]) -> Verdict:
 
 
 def _told(finding: Finding, sentence: str) -> Finding:
+    """Append a sentence to a finding if it reports a failed objective."""
     if finding.about != "objective" or finding.verdict != "fail" or not sentence:
         return finding
     return structs.replace(finding, sentence=f"{finding.sentence}; {sentence}")
 
 
 def _rate(name: str, runs: Sequence[Verdict]) -> tuple[int, int]:
-    """In how many runs it failed, of those that decided it: as a repeat plan counts them."""
+    """Return the number of runs in which an objective failed, and the number in which it passed or failed."""
     said = [objective_verdicts(run).get(name) for run in runs]
     return said.count("fail"), said.count("fail") + said.count("pass")
 
 
 def _blame(name: str, faulted: tuple[int, int], control: tuple[int, int]) -> Blame:
+    """Attribute one objective's failures, given the (failures, runs) counts with and without the fault."""
     (failures, runs), (without, control_runs) = faulted, control
     both = f"{failures} of {counted(runs, 'run')} with the fault failed, {without} of {control_runs} without it"
     doing: Doing
@@ -89,11 +91,11 @@ def _blame(name: str, faulted: tuple[int, int], control: tuple[int, int]) -> Bla
 
 
 def _enough(failures: int) -> str:
-    """What could tell, where a plan stopped at so few failures that nothing can."""
+    """Suggest a larger repeat plan if there are too few failures to be significant, or return an empty string."""
     return " (`repeats: {up_to: 5, fail_at: 3}` gives enough runs to find out)" if failures < _LEAST else ""
 
 
 _MUCH_LESS: Final = 2
-"""The mesh does it anyway where it fails without the fault at least half as often as with it."""
+"""The system itself is blamed if it fails at least half as often without the fault as with it."""
 _LEAST: Final = 3
-"""So many failures against none are the fewest that are no chance."""
+"""The fewest failures that can be significant against control runs without failures."""

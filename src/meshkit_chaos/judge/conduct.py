@@ -1,7 +1,7 @@
-"""How a run went, apart from its objectives: its outcome, steps that are missing, members that died by themselves.
+"""Findings on how a run went, apart from its objectives: its outcome, missing steps and unexpected member deaths.
 
-Takes a record; gives findings about ``outcome``. A run that was cut short for whatever reason is at best inconclusive, because
-what it did not do or watch cannot speak for the mesh; its objectives can still fail.
+A run that ended early is at best inconclusive, because what it did not do or observe is no evidence. Its objectives can still
+fail.
 """
 
 from __future__ import annotations
@@ -16,13 +16,13 @@ from meshkit_chaos.plan.model import AdjustNode, HoldNode, InjectNode, LeftOutNo
 
 
 def outcome_of(record: Record) -> OutcomeName:
-    """The outcome that the last line states; crashed where it is not ``run.finished``."""
+    """Return the outcome in the journal's last entry, or ``crashed`` if that entry is not ``run.finished``."""
     last = record.entries[-1].event if record.entries else None
     return last.outcome if isinstance(last, ev.RunFinished) else "crashed"
 
 
 def judge_outcome(record: Record) -> Finding:
-    """Whether the run came to its end by itself, and what stopped it where it did not."""
+    """Return a finding on whether the run completed, with the reason if it was stopped."""
     outcome = outcome_of(record)
     stops = list(_stops(record))
     evidence = tuple(seq for seq, _ in stops)
@@ -41,7 +41,7 @@ def judge_outcome(record: Record) -> Finding:
 
 
 def _reasons(record: Record) -> list[str]:
-    """The reasons of the decision to abort, which sum up what led to it; and who took over after it."""
+    """Return the reasons for an abort, followed by any takeovers of the journal. Without an abort, return none."""
     aborts = [event.reason for _, event in record.of(ev.AbortDecided)]
     takeovers = [
         f"{'`recover`' if event.writer == 'recover' else f'the {event.writer}'} took over: {event.reason}"
@@ -51,11 +51,12 @@ def _reasons(record: Record) -> list[str]:
 
 
 def _last(record: Record) -> tuple[int, ...]:
+    """Return the sequence number of the last journal entry as evidence, or nothing for an empty journal."""
     return (record.entries[-1].seq,) if record.entries else ()
 
 
-def _stops(record: Record) -> Iterator[tuple[int, str]]:  # one case an event kind reads best
-    """Everything that stops a run, with where the journal says so."""
+def _stops(record: Record) -> Iterator[tuple[int, str]]:  # one case per event kind reads best
+    """Yield the sequence number and a description of each journal event that interrupted the run."""
     for entry in record.entries:
         match entry.event:
             case ev.SignalReceived() as event:
@@ -78,7 +79,7 @@ def _stops(record: Record) -> Iterator[tuple[int, str]]:  # one case an event ki
 
 
 def judge_steps(record: Record) -> Iterator[Finding]:
-    """Whether a run that says it completed did every planned step; of other runs the outcome says enough."""
+    """Yield an inconclusive finding if a run is recorded as completed although a planned step never finished."""
     if record.started is None or outcome_of(record) != "completed":
         return
     done = _done(record)
@@ -95,7 +96,7 @@ def judge_steps(record: Record) -> Iterator[Finding]:
 
 
 def _done(record: Record) -> set[str]:
-    """The nodes that ended as planned. A condition that was not met ends its step only where the plan says to go on."""
+    """Return the ids of the plan nodes that ended as planned. An unmet condition counts only if the step may continue."""
     assert record.started is not None
     nodes: dict[str, Node] = {node.id: node for node in record.started.plan.nodes}
     ended = {event.node for _, event in record.of(ev.HoldDone) if isinstance(nodes.get(event.node), HoldNode | LeftOutNode)}
@@ -109,10 +110,10 @@ def _done(record: Record) -> set[str]:
 
 
 def judge_deaths(record: Record) -> Iterator[Finding]:
-    """Members that ended although no fault held them.
+    """Yield an inconclusive finding for each member that exited without an active fault.
 
-    Inconclusive, not invalid: a fault elsewhere in the mesh may well have killed them, so it is no broken assumption. Not a
-    pass: the mesh was not only under the planned fault. And no fail by itself: whether service suffered, the objectives say.
+    It is not invalid, because a fault elsewhere in the system may have caused the exit. It is not a pass, because more than the
+    planned fault occurred. It is not a failure either: the objectives determine whether the service suffered.
     """
     for entry, event in record.of(ev.MemberDied):
         deployed = event.detail.startswith(ev.DEPLOYED)
@@ -130,7 +131,10 @@ def judge_deaths(record: Record) -> Iterator[Finding]:
 
 
 def judge_problems(record: Record) -> Iterator[Finding]:
-    """What misbehaved on our side while the run went on: shown, not judged, because what it cost is unknown in its place."""
+    """Yield an informational finding for each problem in the tool itself during the run.
+
+    These do not affect the verdict, because any samples that they cost already count as unknown.
+    """
     for entry, event in record.of(ev.ProblemNoted):
         yield Finding(
             about="outcome",

@@ -1,7 +1,7 @@
-"""Keep an objective from passing on the strength of TCP connections to a frozen member.
+"""Keeps an objective from passing only because a paused member accepted TCP connections.
 
-The kernel accepts connections for a frozen process, so a probe that only connects has no evidence about that member. The
-objective is judged again as if those probes had failed. If that changes the result, it is inconclusive.
+The kernel accepts connections for a paused process, so a probe that only connects has no evidence about that member. The
+objective is evaluated again as if those probes had failed. If that changes the result, it is inconclusive.
 """
 
 from __future__ import annotations
@@ -27,7 +27,10 @@ _SUCCESS = PROBE_SERIES[0]
 def unless_connect_only(
     record: Record, scenario: Scenario, objective: Objective, *, found: Finding, judge: Callable[[Record], Finding]
 ) -> Finding:
-    """``found`` is the objective's result on the record, and ``judge`` evaluates the objective on another record."""
+    """Make an objective's result inconclusive if it relies on connect-only probes of a paused member.
+
+    ``result`` is the objective's finding on the record, and ``judge`` evaluates the objective on another record.
+    """
     frozen = [window for window in fault_windows(record) if window.fault == "pause" and window.injected is not None]
     indicator = next((one for one in scenario.indicators if one.name == objective.indicator), None)
     if found.verdict not in ("pass", "inconclusive") or not frozen or indicator is None:
@@ -38,7 +41,7 @@ def unless_connect_only(
     samples = dataclasses.replace(record.samples, series={**record.samples.series, _SUCCESS: failing})
     doubted = dataclasses.replace(record, samples=samples)
     same_states = [one.state for one in series_of(doubted, indicator)] == [one.state for one in series_of(record, indicator)]
-    # A time would be measured from the thaw of a member that the probe never saw to be gone, so it is no evidence either.
+    # A time would be measured from the resumption of a member that the probe never saw fail, so it is no evidence either.
     if same_states or (objective.type.measures == "share" and judge(doubted).verdict == found.verdict):
         return found
     members = listed(dict.fromkeys(member for window in frozen for member in window.members))
@@ -50,6 +53,7 @@ def unless_connect_only(
 
 
 def _failing_while_frozen(series: Series, probes: Collection[str], frozen: Sequence[FaultWindow]) -> Series:
+    """Return a probe's success series with its successes set to 0 while its member was paused."""
     if label(series.labels, "probe") not in probes:
         return series
     windows = [window for window in frozen if label(series.labels, "member") in window.members]
@@ -61,4 +65,5 @@ def _failing_while_frozen(series: Series, probes: Collection[str], frozen: Seque
 
 
 def _in_force(window: FaultWindow, time: int) -> bool:
+    """Return whether a fault was injected, and its revert had not begun, at the given time."""
     return window.injected is not None and window.injected <= time < (window.revert_intended or time + 1)

@@ -1,11 +1,11 @@
-"""Whether a time depends on the moment of the strike, told by a permutation test. Pure, and the same for the same values.
+"""A deterministic permutation test of whether the recovery time depends on the injection offset.
 
-In a mesh with a cycle, strikes at nearly the same point of it hurt for nearly the same time. So the times are laid in the order
-of that point, for each length that the cycle may have, and their steps from one to the next are added up: all of them but the
-longest, for a cycle begins somewhere. Where the moment has no part in it, shuffled times give as small a sum as often as not.
+In a system with a cycle, injections at nearly the same point of the cycle cause nearly the same recovery time. So for each
+possible cycle length, the times are ordered by that point, and the steps between neighbours are summed, except the longest,
+where the cycle restarts. If the offset has no influence, shuffled times give an equally small sum about half the time.
 
-The test is wrong in at most ``ERROR`` of all scenarios whose times do not depend on the moment, also where they rise from run
-to run, or jump once: the moments of runs with seeds in a row go to and fro. Those of nights need not, so it is not for them.
+The false positive rate is at most ``SIGNIFICANCE_LEVEL``, even if the times drift or jump once between runs, because the
+offsets of consecutive seeds alternate. The offsets of nightly runs need not, so do not use this test for them.
 """
 
 from __future__ import annotations
@@ -17,17 +17,20 @@ from operator import itemgetter, sub
 from typing import Final
 
 ERROR: Final = 0.01
-"""The chance that a dependence is told where there is none."""
+"""The probability of reporting a dependence where there is none."""
 FEWEST: Final = 7
-"""With fewer strikes, no order of the times is rare enough."""
+"""With fewer injections, no order of the times is rare enough to be significant."""
 _SHUFFLES: Final = 999
-_FINEST: Final = 3  # strikes a cycle: shorter cycles cannot be told from chance
-_MOST_CYCLES: Final = 8  # in the window: it is meant to be about as long as one
-_BETWEEN: Final = 4  # lengths tried between one whole number of cycles in the window and the next
+_FINEST: Final = 3  # shorter cycles look like chance
+_MOST_CYCLES: Final = 8  # per window, which should be about one cycle long
+_BETWEEN: Final = 4  # lengths tried between whole numbers of cycles per window
 
 
 def depends(strikes: Sequence[tuple[int, int]], *, window: int) -> bool:
-    """``strikes``: the moment of each, and the time that it took, in any unit that orders them."""
+    """Return whether recovery times depend significantly on the injection offset within ``window``.
+
+    ``injections`` are pairs of offset and recovery time. Only the order of the times matters, so their unit is arbitrary.
+    """
     if len(strikes) < FEWEST or len({time for _, time in strikes}) == 1:
         return False
     moments = [moment for moment, _ in strikes]
@@ -44,7 +47,7 @@ def depends(strikes: Sequence[tuple[int, int]], *, window: int) -> bool:
 
 
 def _ranks(times: Sequence[int]) -> list[int]:
-    """Twice the mean rank of each, so that equal times are equal, and no single long time decides."""
+    """Return twice the mean rank of each time, so that ties are equal and no single long time dominates."""
     ordered = sorted(times)
     first = {time: index for index, time in reversed(list(enumerate(ordered)))}
     last = {time: index for index, time in enumerate(ordered)}
@@ -52,7 +55,7 @@ def _ranks(times: Sequence[int]) -> list[int]:
 
 
 def _orders(moments: Sequence[int], window: int) -> Iterator[tuple[int, ...]]:
-    """The strikes in the order of their point in the cycle, for each length of a cycle that so many strikes can show."""
+    """Yield the indices of the offsets ordered by their position in the cycle, for each detectable cycle length."""
     most = min(max(len(moments) // _FINEST, 1), _MOST_CYCLES)
     for quarters in range(_BETWEEN, most * _BETWEEN + 1):
         cycle = window * _BETWEEN // quarters
@@ -60,13 +63,16 @@ def _orders(moments: Sequence[int], window: int) -> Iterator[tuple[int, ...]]:
 
 
 def _roughness(cycle: Sequence[int]) -> int:
-    """The sum of steps round a cycle of ranks, without the longest step."""
+    """Return the sum of the steps between neighbours in a cycle of ranks, without the longest step."""
     steps: list[int] = list(map(abs, map(sub, cycle, cycle[1:])))
     return sum(steps) - max(steps)
 
 
 def _is_as_smooth(cycle: Sequence[int], roughness: int) -> bool:
-    """Whether its roughness is no more than that. Most shuffles are far rougher, which shows after a few steps."""
+    """Return whether the roughness of a cycle of ranks is at most ``roughness``.
+
+    Most shuffles are far rougher, and are rejected after a few steps.
+    """
     left, last = roughness + 2 * len(cycle), cycle[0]  # no step is longer than twice the number of ranks
     for rank in cycle:
         left -= rank - last if rank > last else last - rank
@@ -78,7 +84,7 @@ def _is_as_smooth(cycle: Sequence[int], roughness: int) -> bool:
 
 @lru_cache(maxsize=8)
 def _shuffles(count: int) -> tuple[tuple[int, ...], ...]:
-    """Always the same ones, so that a record that is judged again says the same."""
+    """Return fixed pseudo-random permutations of ``count`` indices, so that evaluating again gives the same result."""
     return tuple(
         tuple(sorted(range(count), key=lambda index: hashlib.sha256(f"{shuffle}/{index}".encode()).digest()))
         for shuffle in range(_SHUFFLES)

@@ -1,13 +1,14 @@
-"""The convergence estimator: what was seen, instant by instant → the interval in which recovery lies. Pure arithmetic.
+"""Estimates the interval that contains an indicator's recovery time from its good, bad and unknown samples.
 
-Takes instants (rounds of a state indicator, spans between rounds of an event indicator) that are good, bad or unknown, and a
-question: counted from when, watched how long, against which limit. Gives a ``Measurement`` ``[lo, hi]``, open at the top where
-recovery was not sustained, or ``NotSeen``. Never gives a bare number, and never takes unknown for good: ``lo`` is what would be
-true if every unknown instant had been good, ``hi`` what would be true if every one had been bad.
+The input is a sequence of readings (rounds of a state indicator, or spans between rounds of an event indicator) and a
+``RecoveryQuery``. The result is a ``Measurement`` ``[lo, hi]``, without an upper bound if recovery was not sustained, or
+``NoOutageSeen``. Unknown never counts as good: ``lo`` assumes that every unknown reading was good, and ``hi`` that every one
+was bad.
 
-The law: for an outage of at least two rounds (their own length included) the interval contains the truth, and is no wider than
-one span plus the unknown spans behind the last bad one, the round's own length and the length of the subtracted act. A shorter
-outage is contained or not seen. Terms follow RFC 6412 and 6413 (convergence event and recovery instants, sustained validation).
+For an outage of at least two rounds, including their own duration, the interval contains the true time. It is no wider than one
+span, plus the unknown spans after the last bad one, the round's duration and the duration of the injection or revert. A shorter
+outage is either contained or not seen. The terms follow RFC 6412 and 6413 (convergence event and recovery instants, sustained
+validation).
 """
 
 from __future__ import annotations
@@ -22,19 +23,19 @@ from msgspec import Struct, structs
 from meshkit_chaos.judge.verdict import Measurement
 from meshkit_chaos.slo import Goodness, IndicatorKind
 
-# One skipped tick cannot hide an outage of two rounds with their own length; two skipped ticks can.
+# One skipped tick cannot hide an outage of two rounds, including their own duration. Two skipped ticks can.
 _GAP_ROUNDS: Final = 2.5
-LONGEST_SPAN_ROUNDS: Final = 3.5  # of a counter: a server's scrapes of two rounds, and the time that they take
-_SLACK_ROUNDS: Final = 2  # the last round may have been on its way when observation ended
+LONGEST_SPAN_ROUNDS: Final = 3.5  # for a counter: two rounds of scrapes, plus their duration
+_SLACK_ROUNDS: Final = 2  # the last round may have been in flight when observation ended
 
 Censored = Literal["", "bad", "unsettled", "unknown", "short"]
 
 
 class Instant(Struct, frozen=True, kw_only=True):
-    """One look at an indicator, from the first sample's ``start`` to the last sample's ``end``.
+    """One reading of an indicator, from the ``start`` of its first sample to the ``end`` of its last.
 
-    Of an event indicator it is the span between two rounds: from the earlier one's start to the later one's end. ``tick`` is
-    when the (later) round was due. ``beyond`` is how far the value was out of its band.
+    For an event indicator, it spans two rounds, from the start of the earlier to the end of the later. ``tick`` is when the
+    (later) round was due. ``beyond`` is how far the value was outside its threshold.
     """
 
     tick: int
@@ -46,13 +47,13 @@ class Instant(Struct, frozen=True, kw_only=True):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Question:
-    """What is asked, all in ns.
+    """The parameters for estimating one recovery time. All times are in ns.
 
-    ``since``: from when a disturbance belongs to the fault (its intent). ``origin``: the act that is subtracted, from intent
-    to last acknowledgement. ``watched``: how long after the origin must have been observed. ``every``: nominal time between
-    rounds. ``until``: instants that end later do not count. ``ended``: until when there must have been rounds; where they are
-    missing, the indicator is unknown. ``cut_short``: a later act of ours ends the window, so an indicator that is good at
-    its end need not stay good for ``settle``. ``onset_within``: how late a disturbance may begin.
+    ``since``: the fault's intent, from which a disturbance is attributed to the fault. ``origin``: the injection or revert that
+    the time counts from, from its intent to its last acknowledgement. ``watched``: the required observation time after the
+    origin. ``every``: the nominal time between rounds. ``until``: readings that end later are ignored. ``ended``: until when
+    rounds are expected; missing ones count as unknown. ``cut_short``: a later injection or revert ends the window, so an
+    indicator that is good at its end need not stay good for ``settle``. ``onset_within``: how late a disturbance may begin.
     """
 
     kind: IndicatorKind
@@ -72,10 +73,11 @@ class Question:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MeasuredInterval:
-    """``censored`` says why there is no upper end: the last instant was bad, the good ones after it did not last for the
-    settle time, instants were unknown, or the observation was too short.
+    """An estimated recovery time, with details of how it was observed.
 
-    ``late_onset``: with flaps allowed, the first disturbance came after the indicator had been good for the settle time.
+    ``censored`` is why there is no upper bound: the last reading was bad, the good ones after it did not last for the settle
+    time, readings were unknown, or the observation was too short. ``late_onset``: with flaps allowed, the first disturbance
+    came after the indicator had been good for the settle time.
     """
 
     measurement: Measurement
@@ -88,7 +90,7 @@ class MeasuredInterval:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NotSeen:
-    """No bad instant in the window: of ``instants`` looked at, so many were ``unknown``."""
+    """The estimator's result if no reading in the window was bad. It counts all ``instants`` and the ``unknown`` ones."""
 
     instants: int
     unknown: int
@@ -97,7 +99,10 @@ class NotSeen:
 
 
 def estimate(instants: Sequence[Instant], question: Question) -> MeasuredInterval | NotSeen:
-    """Answer the question from instants in order of their ticks."""
+    """Estimate the recovery time from readings that are ordered by tick.
+
+    Return ``NoOutageSeen`` if a disturbance is required and no reading shows one.
+    """
     window = windowed(instants, question)
     seen = any(instant.state == "bad" and _shows_the_fault(instant, question) for instant in window)
     unknown = sum(instant.state == "unknown" for instant in window)
@@ -117,13 +122,16 @@ def estimate(instants: Sequence[Instant], question: Question) -> MeasuredInterva
 
 
 def _shows_the_fault(instant: Instant, question: Question) -> bool:
-    """The increase that a paused member reports when it resumes reaches back to its last scrape before the fault."""
+    """Return whether a reading is late enough to be attributed to the fault.
+
+    A counter increase that a paused member reports on resuming counts too, although it reaches back to before the fault.
+    """
     late = question.kind == "event" and instant.tick - question.since > _GAP_ROUNDS * question.every
     return late or instant.start >= question.since
 
 
 def windowed(instants: Sequence[Instant], question: Question) -> tuple[Instant, ...]:
-    """The instants that count, with an unknown one wherever two or more rounds are missing."""
+    """Return the readings in the query's window, with an unknown one wherever two or more rounds are missing."""
     counted = [instant for instant in instants if instant.end <= question.until]
     inside = [instant for instant in _with_gaps(counted, question) if instant.end >= question.since]
     if not inside:
@@ -137,7 +145,8 @@ def windowed(instants: Sequence[Instant], question: Question) -> tuple[Instant, 
 
 
 def _with_gaps(instants: Sequence[Instant], question: Question) -> Iterator[Instant]:
-    if question.kind == "event":  # a counter integrates: a long span misses no increase, but it can hide a good stretch
+    """Yield the readings, and insert unknown ones where a gap could hide a change of state."""
+    if question.kind == "event":  # a long span of a counter misses no increase, but can hide a good period
         for instant in instants:
             hides_a_break = instant.state == "bad" and instant.end - instant.start > LONGEST_SPAN_ROUNDS * question.every
             unknown = [structs.replace(instant, state="unknown")] if hides_a_break and question.flaps_allowed else []
@@ -151,20 +160,24 @@ def _with_gaps(instants: Sequence[Instant], question: Question) -> Iterator[Inst
 
 
 def is_gap(earlier: Instant, later: Instant, every: int) -> bool:
-    """Whether an outage of two rounds could hide between two samples."""
+    """Return whether an outage of two rounds could hide between two readings that should be ``every`` ns apart."""
     return later.tick - earlier.tick > _GAP_ROUNDS * every or later.start - earlier.end > _SLACK_ROUNDS * every
 
 
 def missing_rounds(instants: Sequence[Instant], *, every: int, start: int, end: int) -> int:
-    """For how long there were no rounds from ``start`` to ``end``, in stretches that could hide an outage of two rounds."""
-    under_way = instants[-1].end - instants[-1].tick if instants else 0  # later rounds take as long, and end after ``end``
+    """Return the total time between ``start`` and ``end`` in gaps that could hide an outage of two rounds, in ns."""
+    # Later rounds take as long, so they finish after ``end``.
+    under_way = instants[-1].end - instants[-1].tick if instants else 0
     ticks = [start, *(instant.tick for instant in instants), end - under_way]
     return sum(later - earlier for earlier, later in pairwise(ticks) if later - earlier > _GAP_ROUNDS * every)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Bracket:
-    """The recovery instant's bounds, absolute; None where there is no bad instant, or no sustained recovery."""
+    """The bounds of the recovery as monotonic times.
+
+    ``lo`` is None if no reading was bad, and ``hi`` is None if there was no sustained recovery.
+    """
 
     lo: int | None
     hi: int | None
@@ -173,7 +186,10 @@ class _Bracket:
 
 
 def _after_last_doubt(window: Sequence[Instant], question: Question) -> _Bracket:
-    """The last bad instant counts: detection may be late, and early health proves nothing."""
+    """Bound the recovery that follows the last bad or unknown reading.
+
+    Earlier good readings prove nothing, because the fault may be detected late.
+    """
     last_doubt = max((i for i, instant in enumerate(window) if instant.state != "good"), default=None)
     lo = _last_bad(window)
     first_good = 0 if last_doubt is None else last_doubt + 1
@@ -186,15 +202,15 @@ def _after_last_doubt(window: Sequence[Instant], question: Question) -> _Bracket
 
 
 def _last_bad(instants: Sequence[Instant]) -> int | None:
-    """The latest time at which the indicator is known to have been bad. A later sample may be about an earlier time."""
+    """Return the latest time at which the indicator was known to be bad. A later sample may refer to an earlier time."""
     return max((instant.start for instant in instants if instant.state == "bad"), default=None)
 
 
 def _first_sustained(window: Sequence[Instant], question: Question) -> _Bracket:
-    """The first stretch that is good for the settle time after the origin counts. What comes later is a flap.
+    """Bound the first recovery that lasts for the settle time after the origin. Later outages count as flaps.
 
-    That may be the stretch before the disturbance: otherwise a system would fail for lacking an early outage. Such a stretch
-    is no recovery, though, so it passes only where the disturbance is optional.
+    The good period may precede the disturbance, or else a system would fail for lacking an early outage. Such a period is no
+    recovery, though, so it passes only if the disturbance is optional.
     """
     onset = next((place for place, instant in enumerate(window) if instant.state == "bad"), None)
     if onset is None:
@@ -209,7 +225,10 @@ def _first_sustained(window: Sequence[Instant], question: Question) -> _Bracket:
 
 
 def _first_sustained_from(window: Sequence[Instant], start: int, question: Question) -> _Bracket:
-    """``lo`` is where the first stretch begins that may be long enough, and ``hi`` where the first one that certainly is."""
+    """Bound the first sustained recovery from the index ``start`` on.
+
+    ``lo`` is the start of the first good period that may be long enough, and ``hi`` that of the first one that certainly is.
+    """
     begun, acknowledged = question.origin
     lo = _last_bad(window)
     for first, last in _stretches(window, start, {"good", "unknown"}):
@@ -228,13 +247,16 @@ def _first_sustained_from(window: Sequence[Instant], start: int, question: Quest
 
 
 def _must_last_until(began: int | None, origin: int, question: Question) -> int:
-    """Two rounds are the least: a fault's effect can take a moment to show."""
+    """Return until when a good period that ``began`` at a time must last to count as a recovery.
+
+    It must cover at least two rounds after the origin, because a fault's effect can take a moment to show.
+    """
     settled = max(origin, began or origin) + question.settle
     return max(settled, origin + question.onset_within, origin + _SLACK_ROUNDS * question.every)
 
 
 def _stretches(window: Sequence[Instant], start: int, states: set[Goodness]) -> Iterator[tuple[int, int]]:
-    """The first and last place of each run of instants in these states."""
+    """Yield the first and last index of each streak of readings that are in one of ``states``."""
     for wanted, run in groupby(range(start, len(window)), key=lambda place: window[place].state in states):
         if wanted:
             places = list(run)
@@ -242,14 +264,14 @@ def _stretches(window: Sequence[Instant], start: int, states: set[Goodness]) -> 
 
 
 def _good_by(window: Sequence[Instant], first: int, question: Question) -> int:
-    """By when the indicator was good, given the first instant of a good stretch."""
-    if question.kind == "event":  # the last bad event lies in the last doubtful span
+    """Return the time by which the indicator was certainly good, given the first index of a good streak."""
+    if question.kind == "event":  # the last bad event lies in the last span that was not good
         return window[first - 1].end if first else window[first].start
     return window[first].end
 
 
 def _sustained(window: Sequence[Instant], first: int, question: Question) -> int | None:
-    """By when the indicator was good, if the good instants from ``first`` to the end last long enough."""
+    """Return the time by which the indicator was good, or None if the streak from ``first`` to the end is too short."""
     if first >= len(window):
         return None
     by = _good_by(window, first, question)
@@ -257,6 +279,7 @@ def _sustained(window: Sequence[Instant], first: int, question: Question) -> int
 
 
 def _why(window: Sequence[Instant], last_doubt: int | None) -> Censored:
+    """Return why a recovery time has no upper bound, given the index of the last reading that was not good."""
     if last_doubt is None:
         return "short"
     if window[last_doubt].state != "bad":
@@ -265,6 +288,7 @@ def _why(window: Sequence[Instant], last_doubt: int | None) -> Censored:
 
 
 def _measurement(window: Sequence[Instant], question: Question, bracket: _Bracket) -> Measurement:
+    """Convert the absolute bounds of a recovery to a measurement relative to the injection or revert."""
     begun, acknowledged = question.origin
     bads = [instant for instant in window if instant.state == "bad"]
     lo = 0 if bracket.lo is None else max(0, bracket.lo - acknowledged)
@@ -274,7 +298,7 @@ def _measurement(window: Sequence[Instant], question: Question, bracket: _Bracke
     if bracket.lo is not None and bracket.hi is not None:
         resolution = bracket.hi - bracket.lo
     elif hi is not None and not bads:
-        # Nothing was seen: a disturbance shorter than the longest span may still have been.
+        # No outage was seen, but one shorter than the longest span may still have occurred.
         hi = max(hi, resolution) if doubts else resolution
     onset = next((instant.start for instant in bads if instant.start >= question.since), None)
     return Measurement(
@@ -292,34 +316,35 @@ def _measurement(window: Sequence[Instant], question: Question, bracket: _Bracke
 
 
 def _bounds(window: Sequence[Instant], since: int) -> tuple[int, int]:
+    """Return the start and end time of the readings, or ``since`` twice if there are none."""
     return (window[0].start, window[-1].end) if window else (since, since)
 
 
 def _longest_span(window: Sequence[Instant]) -> int:
-    """The longest time in which something could have happened between two looks, their own lengths included."""
+    """Return the longest time from the start of one reading to the end of the next, which is the resolution."""
     spans = [later.end - earlier.start for earlier, later in pairwise(window)]
     return max([*spans, *(instant.end - instant.start for instant in window)], default=0)
 
 
 def _flaps(window: Sequence[Instant]) -> int:
-    """How often it went bad again after it had been good. An unknown stretch between two bad ones is none."""
+    """Count how often the indicator turned bad again after it had recovered. Unknown readings are skipped."""
     known = [instant.state for instant in window if instant.state != "unknown"]
     first_bad = known.index("bad") if "bad" in known else len(known)
     return sum(earlier == "good" and later == "bad" for earlier, later in pairwise(known[first_bad:]))
 
 
 def _bad_time(window: Sequence[Instant]) -> int:
-    """The area under bad time: each bad instant lasts until the next one starts."""
+    """Return the total bad time in ns, assuming that each bad reading lasts until the next one starts."""
     starts = list(accumulate((instant.start for instant in window), max))
     ends = [*starts[1:], *(instant.end for instant in window[-1:])]
     return sum(max(0, end - start) for one, start, end in zip(window, starts, ends, strict=True) if one.state == "bad")
 
 
 def deciding_interval(measurement: Measurement, *, fixed: int) -> int | None:
-    """How often one must sample to decide a measurement that straddles its limit, in ns; None if no sampling decides it.
+    """Return the sampling interval in ns that would decide a measurement that straddles its limit, or None.
 
-    A bracket is as wide as the time between rounds plus what is ``fixed`` (the round's own length, the act that is subtracted).
-    One half as wide as the larger side of the straddled interval, around the middle of that side, excludes the limit.
+    The measured interval is as wide as the time between rounds plus ``fixed``, the duration of a round and of the injection or
+    revert. It excludes the limit if it is half as wide as the larger side of the straddled interval, and centred on that side.
     """
     if measurement.hi is None or not measurement.lo <= measurement.limit < measurement.hi:
         return None

@@ -1,8 +1,7 @@
-"""What a machine that was short of something did is not blamed on the mesh.
+"""Keeps failures that an overloaded machine may have caused from being blamed on the system under test.
 
-Takes a failure and a way to judge it again; gives it back as it is where the mesh fails without the help of the machine, too.
-What was bad while others took the machine, and for as long afterwards as the mesh is granted to recover, is unknown then: never
-good.
+Bad samples count as unknown, never as good, while other programs starved the machine, and for the allowed recovery time
+afterwards. A failure stands if it remains without those samples.
 """
 
 from __future__ import annotations
@@ -30,14 +29,17 @@ _NAMES: Final = {"processor": "CPU", "disk": "disk I/O"}
 _STEADY: Final = "steady-state-held"
 _VERIFIED: Final = "verify-"
 _EARLIER: Final = 10**9
-"""It may have begun within the look before, which as a whole does not show it."""
+"""How much earlier a shortage may have begun, within a measuring interval whose average does not show it."""
 _GRANTED: Final = 5 * 10**9
-"""How long a mesh may take to recover from a machine that held it up, where no objective says."""
+"""How long the system may take to recover from a shortage, if no objective sets a limit."""
 _HINT: Final = "run again when the machine is less busy, or on a larger machine; `doctor` shows how many members it can handle"
 
 
 def unless_held_up(record: Record, scenario: Scenario, judged: Finding, again: Callable[[Record], Finding]) -> Finding:
-    """A failure that stands, or what is known without the spells in which the machine was short or members out of reach."""
+    """Make a failure inconclusive if it rests on samples from a resource shortage or a gateway outage.
+
+    ``rejudge`` evaluates the same objective on a record in which those periods are excused.
+    """
     spells, away = (shortages(record), outages(record)) if judged.verdict == "fail" else ((), ())
     if not spells and not away:
         return judged
@@ -54,7 +56,10 @@ def unless_held_up(record: Record, scenario: Scenario, judged: Finding, again: C
 
 
 def machine_had_enough(record: Record, findings: Iterable[Finding]) -> Iterator[Finding]:
-    """The assumption by its name; nothing where the record says nothing about its machine."""
+    """Yield a finding on whether the machine had enough resources, or nothing if the record has no data on that.
+
+    It is inconclusive if a shortage or a late runner may explain undecided ``findings``.
+    """
     rounds, spells = record.samples.rounds_of(MACHINE), shortages(record)
     if not spells and (rounds or record.first(ev.RunnerStalled)) and (late := lateness(record)):
         held_up = listed(one.id for one in findings if _hangs_on_it(one) and _was_ever_known(record, one.indicator))
@@ -84,22 +89,27 @@ def machine_had_enough(record: Record, findings: Iterable[Finding]) -> Iterator[
 
 
 def _hangs_on_it(found: Finding) -> bool:
-    """A failure that stands does not; whatever could not be decided may."""
+    """Return whether a finding is undecided in a way that a resource shortage could explain."""
     undecided = found.verdict in ("inconclusive", "invalid")
     return undecided and (found.about == "objective" or found.id.startswith((_STEADY, _VERIFIED)))
 
 
 def _was_ever_known(record: Record, name: str) -> bool:
-    """An indicator without any data, such as a misspelt metric, is not the runner's fault."""
+    """Return whether the named indicator had any known sample.
+
+    An indicator without data, such as a misspelt metric, is not the runner's fault.
+    """
     indicators = record.started.plan.scenario.indicators if record.started is not None else ()
     return any(point.state != "unknown" for one in indicators if one.name == name for point in series_of(record, one))
 
 
 def _found(verdict: VerdictName, sentence: str, *, hint: str = "") -> Finding:
+    """Build the finding about the machine's resources."""
     return Finding(about="assumption", id=HAD_ENOUGH, verdict=verdict, sentence=sentence, hint=hint)
 
 
 def _lasted(record: Record, resource: str) -> str:
+    """Describe how long the machine was short of a resource in total, and the cause of the longest shortage."""
     spells = [one for one in shortages(record) if one.resource == resource]
     longest = max(spells, key=lambda one: one.end - one.start)
     total = sum(one.end - one.start for one in spells)

@@ -1,6 +1,6 @@
-"""A verdict as the exit code of a command, by precedence: 3 environment dirty, 1 fail, 2 anything else, 0 pass.
+"""Maps a verdict to an exit code. In order of precedence: 3 dirty environment, 1 fail, 2 undecided, 0 pass.
 
-An error of ours (5) comes between 3 and 1, and is none of a verdict's: `cli/app.py` sees to it.
+An internal error (5) ranks between 3 and 1. It is not a verdict, and `cli/app.py` handles it.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ PASS, FAIL, UNDECIDED, DIRTY = 0, 1, 2, 3
 
 
 def exit_code(verdict: InvocationVerdict | Verdict) -> int:
-    """What a command ends with, if nothing breaks on the way. Usage errors (4) end it before there is a verdict."""
+    """Return a command's exit code for a verdict. Usage errors (4) occur before there is a verdict."""
     if verdict.environment == "dirty":
         return DIRTY
     if verdict.verdict == "fail":

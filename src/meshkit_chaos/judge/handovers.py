@@ -1,7 +1,7 @@
-"""Handovers that look like outages, because a Prometheus scrapes the members at different times.
+"""Detects role handovers that look like outages because Prometheus scrapes the members at different times.
 
-When a role moves from one member to another, ``sum(is_leader)`` adds the old value of one to the new value of the other until
-both were scraped again. It then shows no leader or two, which may never have been so. An objective does not fail on that alone.
+When a role moves between members, ``sum(is_leader)`` adds the old value of one to the new value of the other until both are
+scraped again. It then shows no leader or two, which may never have been true. An objective does not fail on that alone.
 """
 
 from __future__ import annotations
@@ -30,7 +30,10 @@ _HINT: Final = "make Prometheus scrape more often, or use the built-in scraping,
 
 
 def unless_handed_over(record: Record, indicator: Indicator, judged: Finding, again: Callable[[Record], Finding]) -> Finding:
-    """The finding as it is, or inconclusive if it is a failure that rests on what may have been a handover."""
+    """Make a failure inconclusive if it rests on samples that may only show a role handover between scrapes.
+
+    ``rejudge`` evaluates the same objective on a record in which those samples are excused.
+    """
     handovers = tuple(_handovers(record, indicator)) if judged.verdict == "fail" else ()
     if not handovers:
         return judged
@@ -41,7 +44,10 @@ def unless_handed_over(record: Record, indicator: Indicator, judged: Finding, ag
 
 
 def _handovers(record: Record, indicator: Indicator) -> Iterator[Clouded]:
-    """Bad stretches between good rounds that are shorter than a scrape interval, and in which several members changed."""
+    """Yield the bad periods that may be role handovers.
+
+    They lie between good rounds, are shorter than a scrape interval, and several members changed during them.
+    """
     facts = Facts(record.entries)
     every = facts.server_every(SCRAPE)
     if every is None or indicator.kind != "state" or indicator.source != SCRAPE:
@@ -60,7 +66,7 @@ def _handovers(record: Record, indicator: Indicator) -> Iterator[Clouded]:
 
 
 def _changed(record: Record, evaluator: Evaluator, earlier: int, later: int) -> set[str]:
-    """The members with a series that the query reads and that has another value at the later instant."""
+    """Return the members for which a series that the query reads has different values at the two times."""
     members = set()
     for selection in evaluator.selections.values():
         for _, series in selection.of(record.samples):
@@ -71,7 +77,10 @@ def _changed(record: Record, evaluator: Evaluator, earlier: int, later: int) -> 
 
 
 def _longest_interval(record: Record, evaluator: Evaluator, earlier: int, later: int) -> int:
-    """How far apart scrapes and evaluations of rules really were. The environment may state a longer interval."""
+    """Return the longest actual gap between scrapes or rule evaluations around a period, in ns.
+
+    The environment may declare a longer interval.
+    """
     read = (series for selection in evaluator.selections.values() for _, series in selection.of(record.samples))
     longest = 0
     for series in (*read, *record.samples.named("up")):

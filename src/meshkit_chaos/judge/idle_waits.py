@@ -1,4 +1,4 @@
-"""Point out an outage that no objective judges, because it came during a wait in which no fault was held.
+"""Points out an outage that no objective evaluates, because it occurred during a wait without an active fault.
 
 Such a wait belongs to no phase of ``stay``. Authors use it as a grace period, so the outage does not change the verdict.
 """
@@ -22,7 +22,7 @@ UNJUDGED: Final = "during a wait without a fault, which `stay` does not evaluate
 
 
 def with_idle_outage(record: Record, scenario: Scenario, objective: Objective, found: Finding) -> Finding:
-    """``found`` is the objective's result. A pass gets a hint if the same limits were missed during such a wait."""
+    """Add a hint to a passed ``stay`` objective if its limits were missed during a wait without an active fault."""
     indicator = next((one for one in scenario.indicators if one.name == objective.indicator), None)
     only_stay = all(one.type.measures == "share" for one in scenario.objectives if one.indicator == objective.indicator)
     if found.verdict != "pass" or indicator is None or not only_stay or not (waits := idle_waits(record)):

@@ -1,6 +1,6 @@
-"""A record → the series of one indicator, round by round, each point good, bad or unknown with the reason.
+"""Computes an indicator's series from a record: one good, bad or unknown point per round, with the reason.
 
-Takes a whole ``Record`` and an ``Indicator``. Refuses nothing: what the run did not record is unknown.
+Anything that the run did not record is unknown, and raises no error.
 """
 
 from __future__ import annotations
@@ -26,11 +26,12 @@ _VALUE: Final = re.compile(r"(?: =|the value) [^ ,]+")
 
 
 def series_of(record: Record, indicator: Indicator) -> tuple[IndicatorPoint, ...]:
-    """Every round of the indicator's source, oldest first; empty where there is none."""
+    """Return an indicator's point for every round of its source, oldest first. The result is cached."""
     return record.once(repr(indicator), lambda: _followed(record, indicator))
 
 
 def _followed(record: Record, indicator: Indicator) -> tuple[IndicatorPoint, ...]:
+    """Evaluate an indicator for every recorded round of its source."""
     follower = Follower(indicator, _probes(record, indicator))
     rounds = record.samples.rounds_of(follower.source)
     if reason := _unrecorded(record, indicator):
@@ -41,7 +42,7 @@ def _followed(record: Record, indicator: Indicator) -> tuple[IndicatorPoint, ...
 
 
 def _as_known(record: Record, point: IndicatorPoint) -> IndicatorPoint:
-    """What was bad under a cloud is unknown."""
+    """Return a bad point as unknown if it overlaps an excused period of the record."""
     if point.state != "bad":
         return point
     cloud = next((one for one in record.clouded if point.end >= one.start and point.start <= one.end), None)
@@ -49,30 +50,30 @@ def _as_known(record: Record, point: IndicatorPoint) -> IndicatorPoint:
 
 
 def _probes(record: Record, indicator: Indicator) -> dict[str, Probe]:
-    """All of the run, and the one that a what-if brings with it."""
+    """Return the run's probes by name, plus the probe of ``indicator``, which a what-if may have added."""
     return probes_of((indicator, *(record.started.plan.scenario.indicators if record.started is not None else ())))
 
 
 def _unrecorded(record: Record, indicator: Indicator) -> str:
-    """Why a query that the run was not made with cannot be asked of its record; empty where it can."""
+    """Explain why the record lacks the data for a query that the run did not use, or return an empty string."""
     recorded = record.started.plan.scenario.indicators if record.started is not None else ()
     if not recorded or any(one.query == indicator.query for one in recorded):
         return ""
     try:
         query = parse(indicator.query)
     except PromQLError:
-        return ""  # which is said of every round
+        return ""  # every round reports the parse error
     elsewhere = record.first(ev.SourceDescribed) is not None
     return not_recorded(query, recorded, kept=record.samples.series, by_matchers=elsewhere)
 
 
 def settings_of(record: Record, source: str) -> EvaluationSettings:
-    """How the source's server evaluates; our own scraping evaluates as Prometheus 3 does."""
+    """Return the PromQL settings of a source's server. The built-in scraping evaluates like Prometheus 3."""
     return Facts(record.entries).settings(source)
 
 
 def every_of(record: Record, indicator: Indicator) -> int:
-    """The nominal time between two rounds of the indicator's source, in ns."""
+    """Return the nominal time between two rounds of an indicator's source, in ns."""
     probes = _probes(record, indicator)
     source = Follower(indicator, probes).source
     if source != SCRAPE and source in probes:
@@ -81,12 +82,15 @@ def every_of(record: Record, indicator: Indicator) -> int:
 
 
 def judged_as(indicator: Indicator) -> IndicatorKind:
-    """A counter that must keep rising is judged like a state: a good span shows only that it rose at some time in that span."""
+    """Return whether an indicator is evaluated as an event or as a state.
+
+    A counter that must keep rising counts as a state, because a good span only shows that it rose at some time in that span.
+    """
     return "event" if indicator.kind == "event" and indicator.band.assess(0) == "good" else "state"
 
 
 def instants_of(points: tuple[IndicatorPoint, ...], band: Band) -> tuple[Instant, ...]:
-    """The points as the estimator reads them."""
+    """Convert an indicator's points to the readings that the recovery time estimator takes."""
     return tuple(
         Instant(tick=point.tick, start=point.start, end=point.end, state=point.state, beyond=beyond(band, point.value))
         for point in points
@@ -94,7 +98,7 @@ def instants_of(points: tuple[IndicatorPoint, ...], band: Band) -> tuple[Instant
 
 
 def beyond(band: Band, value: float | None) -> float:
-    """How far a value is out of the band: 0 inside, the distance to the nearer edge outside."""
+    """Return how far a value is outside the threshold ``band``, or 0 if it is not bad."""
     if value is None or band.assess(value) != "bad":
         return 0.0
     if band.upper is not None and value > band.upper:
@@ -103,7 +107,10 @@ def beyond(band: Band, value: float | None) -> float:
 
 
 def bad_values(points: Iterable[IndicatorPoint], indicator: Indicator) -> str:
-    """``one-leader was 0, then 2 (expected == 1)``: how it was bad, which tells a missing leader from a second one."""
+    """Describe an indicator's bad values, such as ``one-leader was 0, then 2 (expected == 1)``.
+
+    This distinguishes a missing leader from a second one.
+    """
     bad = [point for point in points if point.state == "bad" and point.value is not None]
     if not bad or indicator.kind == "event":
         return ""
@@ -116,14 +123,14 @@ def bad_values(points: Iterable[IndicatorPoint], indicator: Indicator) -> str:
 
 
 def _fired(reasons: Sequence[str]) -> str:
-    """The first and the last series that an alert returned. Prometheus times ``for`` for each series separately."""
+    """Describe the first and last series that an alert returned. Prometheus times ``for`` separately for each series."""
     if len(series := [_VALUE.sub("", reason) for reason in reasons]) < 2 or series[0] == series[-1]:
         return next(iter(reasons), "")
     return f"{reasons[0]}, and later {reasons[-1]}; unlike `for`, `tolerate` joins the outages of different series"
 
 
 def near_names(record: Record, query: str) -> str:
-    """A hint for a query that returned nothing: which of its metric names were never recorded, and what looks like them."""
+    """Return a hint that lists a query's metric names that were never recorded, with similar names."""
     try:
         names = parse(query).metric_names
     except PromQLError:

@@ -1,7 +1,7 @@
-"""One invocation: what was announced and the verdicts of its runs → one verdict.
+"""Combines the verdicts of an invocation's runs into one verdict.
 
-Any fail is fail; else any other non-pass is inconclusive; nothing judged is inconclusive. What was announced and has no
-result is missing, never silence, and a run that nobody announced cannot make up for it.
+Any failure gives ``fail``. Otherwise, any other non-pass, or having nothing to evaluate, gives ``inconclusive``. An announced
+scenario without a result is reported as missing, and an unannounced run cannot make up for it.
 """
 
 from __future__ import annotations
@@ -22,20 +22,37 @@ _WORST_FIRST: tuple[EnvironmentName, ...] = ("dirty", "unknown", "clean", "untou
 
 
 class Announced(Protocol):
-    """A scenario that an invocation said it would run."""
+    """A scenario that an invocation announced in its log before running it."""
 
     @property
-    def id(self) -> str: ...
+    def id(self) -> str:
+        """The scenario's id."""
+        ...
+
     @property
-    def title(self) -> str: ...
+    def title(self) -> str:
+        """The scenario's title."""
+        ...
+
     @property
-    def repeats(self) -> Repeats: ...
+    def repeats(self) -> Repeats:
+        """The scenario's repeat plan."""
+        ...
+
     @property
-    def severity(self) -> str: ...
+    def severity(self) -> str:
+        """The severity of a failure of the scenario."""
+        ...
+
     @property
-    def owner(self) -> str: ...
+    def owner(self) -> str:
+        """The scenario's owner."""
+        ...
+
     @property
-    def sought(self) -> bool: ...
+    def sought(self) -> bool:
+        """Whether the invocation searches for the scenario's worst injection offset."""
+        ...
 
 
 def invocation_verdict(
@@ -46,7 +63,10 @@ def invocation_verdict(
     subject: Mapping[str, str],
     controls: Sequence[Verdict] = (),
 ) -> InvocationVerdict:
-    """Join everything. ``runs`` are in the order in which they ran; ``controls`` only tell whose doing a failure is."""
+    """Combine the verdicts of all runs into verdicts for each announced scenario and for the whole invocation.
+
+    ``runs`` are in the order in which they ran. ``controls`` are used only to determine whether faults caused the failures.
+    """
     scenarios = tuple(
         join(
             one.id,
@@ -77,7 +97,10 @@ def invocation_verdict(
 
 
 def _blamed(one: Repetition, runs: Sequence[Verdict], controls: Sequence[Verdict]) -> Repetition:
-    """With whose doing its failures are; of one that failed, its sentence says so too. A quiet pass says what it is."""
+    """Add to a scenario's result whether the faults caused its failures, according to the control runs.
+
+    The sentence of a failed scenario reports that too. The sentence of a passed scenario without faults notes that it had none.
+    """
     mine = [run for run in runs if run.scenario == one.scenario]
     blame = blamed(mine, [run for run in controls if run.scenario == one.scenario])
     if not blame:
@@ -88,7 +111,7 @@ def _blamed(one: Repetition, runs: Sequence[Verdict], controls: Sequence[Verdict
 
 
 def _stray(runs: Sequence[Verdict], announced: set[str]) -> list[Repetition]:
-    """Runs of scenarios that were never announced: shown, and never a pass, because nobody knows what else was left out."""
+    """Return results for scenarios that ran unannounced. They never pass, because other runs may be missing."""
     out = []
     for scenario in dict.fromkeys(run.scenario for run in runs if run.scenario not in announced):
         of_it = [run for run in runs if run.scenario == scenario]
@@ -105,6 +128,7 @@ def _stray(runs: Sequence[Verdict], announced: set[str]) -> list[Repetition]:
 
 
 def _verdict(scenarios: Sequence[Repetition]) -> tuple[VerdictName, str]:
+    """Combine the results of the scenarios into one verdict and a summary sentence."""
     failed = [one.scenario for one in scenarios if one.verdict == "fail"]
     other = [one.scenario for one in scenarios if one.verdict not in ("pass", "fail")]
     if not scenarios:
@@ -120,6 +144,6 @@ def _verdict(scenarios: Sequence[Repetition]) -> tuple[VerdictName, str]:
 
 
 def worst_environment(runs: Sequence[Verdict]) -> EnvironmentName:
-    """The worst that any run left; untouched where there is none."""
+    """Return the worst state in which any run left its environment, or ``untouched`` if there are no runs."""
     left = {run.environment for run in runs}
     return next((name for name in _WORST_FIRST if name in left), "untouched")

@@ -1,8 +1,8 @@
-"""A record → its verdict. The same record gives the same bytes, today and in a year.
+"""Computes the verdict of one run from its record. The same record always gives the same bytes.
 
-Takes a ``Record`` (and, to ask what other thresholds would have said, another ``Scenario``). Assumptions are judged first and
-by name, then how the run went and what it left, then the objectives. Refuses nothing: a part of the judge that breaks becomes
-an inconclusive finding that carries the error, and a record that says nothing is invalid.
+Assumptions are evaluated first, then the run's outcome and the state of its environment, then the objectives. Another
+``Scenario`` can be given to try other thresholds. No error is raised: a check that crashes becomes an inconclusive finding with
+the error, and an unreadable record is invalid.
 """
 
 from __future__ import annotations
@@ -29,7 +29,10 @@ Part = Callable[[], Iterable[Finding]]
 
 
 def judge(record: Record, *, scenario: Scenario | None = None) -> Verdict:
-    """Judge one run. With ``scenario``, judge by its thresholds; where they differ from the recorded ones it is a what-if."""
+    """Compute the verdict of one run from its record.
+
+    With ``scenario``, use its thresholds. If they differ from the recorded ones, the verdict is a what-if.
+    """
     started = record.started
     if started is None:
         return _unreadable(record, scenario)
@@ -66,7 +69,7 @@ def judge(record: Record, *, scenario: Scenario | None = None) -> Verdict:
 
 
 def refused(scenario: Scenario, *, run: str, reason: str, subject: Mapping[str, str], environment_class: str = "") -> Verdict:
-    """The verdict of a scenario that could not start (a lever is missing, the environment is busy): nothing was touched."""
+    """Return the verdict of a scenario that could not start, such as for a missing lever or a busy environment."""
     finding = Finding(about="assumption", id="can-run", verdict="not-run", sentence=f"{scenario.id} was not run: {reason}")
     return Verdict(
         run=run,
@@ -86,7 +89,7 @@ def refused(scenario: Scenario, *, run: str, reason: str, subject: Mapping[str, 
 
 
 def differs(scenario: Scenario, recorded: Scenario) -> bool:
-    """Whether anything that the judge reads of a scenario is not what the run was made with."""
+    """Return whether a scenario differs from the recorded one in any part that affects the verdict."""
     return any(
         getattr(scenario, part) != getattr(recorded, part)
         for part in ("id", "objectives", "indicators", "steady_state", "rollback")
@@ -94,7 +97,7 @@ def differs(scenario: Scenario, recorded: Scenario) -> bool:
 
 
 def _unreadable(record: Record, scenario: Scenario | None) -> Verdict:
-    """A record that does not say what was run."""
+    """Return the ``invalid`` verdict for a record that lacks its ``run.started`` entry."""
     return Verdict(
         run="",
         scenario=scenario.id if scenario else "",
@@ -108,6 +111,7 @@ def _unreadable(record: Record, scenario: Scenario | None) -> Verdict:
 
 
 def _findings(record: Record, scenario: Scenario) -> Iterator[Finding]:
+    """Yield a run's findings in order: assumptions, outcome, environment, rollback and objectives."""
     yield from _guarded("record-whole", "assumption", lambda: [record_whole(record)])
     yield from _guarded("secrets-kept", "assumption", partial(secrets_kept, record))
     never_began = not_run(record)
@@ -131,12 +135,13 @@ def _is_control(record: Record) -> bool:
 
 
 def _with_its_machine(record: Record, found: Iterable[Finding]) -> tuple[Finding, ...]:
-    """All that was found, and whether the machine had enough of what it took: that is told of what hangs on it."""
+    """Return the findings plus one on whether the machine had enough resources, which names those that it may affect."""
     findings = tuple(found)
     return (*findings, *_guarded(HAD_ENOUGH, "assumption", partial(machine_had_enough, record, findings)))
 
 
 def _conduct(record: Record) -> Iterator[Finding]:
+    """Yield the findings on the run's outcome, missing steps, member deaths, tool problems and environment state."""
     yield from _guarded("completed", "outcome", lambda: [judge_outcome(record)])
     yield from _guarded("steps-done", "outcome", partial(judge_steps, record))
     yield from _guarded("member-died", "outcome", partial(judge_deaths, record))
@@ -145,6 +150,7 @@ def _conduct(record: Record) -> Iterator[Finding]:
 
 
 def _objectives(record: Record, scenario: Scenario) -> Iterator[Finding]:
+    """Yield a finding for each objective, and an inconclusive one if all objectives are informational."""
     for objective in scenario.objectives:
         yield from _guarded(objective.id, "objective", partial(_judged, record, scenario, objective.id))
     if all(objective.informational for objective in scenario.objectives):
@@ -153,6 +159,7 @@ def _objectives(record: Record, scenario: Scenario) -> Iterator[Finding]:
 
 
 def _judged(record: Record, scenario: Scenario, name: str) -> list[Finding]:
+    """Evaluate the named objective, allowing for connect-only probes, idle waits and resource shortages."""
     findings = []
     for objective in (one for one in scenario.objectives if one.id == name):
         judge = partial(judge_objective, objective=objective, scenario=scenario)
@@ -163,24 +170,24 @@ def _judged(record: Record, scenario: Scenario, name: str) -> list[Finding]:
 
 
 def _explained(finding: Finding, scenario: Scenario) -> Finding:
-    """A promise that was broken is told with what its scenario says about it: where to look, for one."""
+    """Append the scenario's description to the hint of a failed finding, because it may explain where to investigate."""
     if finding.verdict != "fail" or not scenario.description:
         return finding
     return structs.replace(finding, hint=". ".join(filter(None, (finding.hint, " ".join(scenario.description.split())))))
 
 
 def _guarded(name: str, about: FindingAbout, part: Part) -> list[Finding]:
-    """What a part finds; where it breaks, that it broke: a verdict must not be lost to an error of ours."""
+    """Return the findings of a check or, if it raises, an inconclusive finding, so that a bug cannot lose the verdict."""
     try:
         return list(part())
-    except Exception as error:  # noqa: BLE001  # whatever broke, the other findings must still be told
+    except Exception as error:  # noqa: BLE001  # whatever failed, the other findings must still be reported
         sentence = f"the evaluation of {name} crashed: {type(error).__name__}: {error}"
         hint = "this is a bug in meshkit-chaos; you can evaluate the stored run again after it is fixed"
         return [Finding(about=about, id=name, verdict="inconclusive", sentence=sentence, hint=hint)]
 
 
 def _binaries(record: Record) -> dict[str, str]:
-    """The digest of what each member ran: as deployed, or as seen before the first fault."""
+    """Return the digest of each member's binary, as deployed or as seen before the first fault."""
     deployed = record.last(ev.DeployDone)
     if deployed is not None:
         return {member.name: member.binary_digest for member in deployed[1].members}

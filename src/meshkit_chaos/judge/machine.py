@@ -1,8 +1,7 @@
-"""Whether the machine that a run was made on had enough of what its members needed, judged by what it recorded of itself.
+"""Finds the periods in which the machine was short of CPU, memory or disk I/O during a run.
 
-Takes a record; gives the spells in which it was short of processor, memory or disk, and who took it. What the members, or a
-fault on them, took themselves is no such spell: a mesh that needs more than there is answers for that. A record that says
-nothing of its machine has none.
+Resources that the members or their faults used do not count as a shortage: a system that needs more than the machine has is
+responsible for that. A record without machine metrics has no shortages.
 """
 
 from __future__ import annotations
@@ -21,36 +20,39 @@ from meshkit_chaos.promql.series import Series, label
 Resource = Literal["processor", "memory", "disk"]
 
 STOLEN: Final = 0.10
-"""Of its processor time, so much that the host took away is felt by whoever answers within milliseconds."""
+"""The share of CPU steal time that affects a service that responds within milliseconds."""
 TAKEN: Final = 0.25
-"""Of its processor time, so much that others used."""
+"""The share of CPU time used by other processes from which they may cause a shortage."""
 CARRIED: Final = 0.5
-"""Members that use more than this of the processor time in all cannot count on being let through at once."""
+"""The total share of CPU time above which the members cannot expect to be scheduled at once."""
 HELD: Final = 0.25
-"""So much waiting of one member in a second makes it answer late."""
+"""The share of time that a member must wait for a CPU to respond late."""
 IDLE: Final = 0.10
-"""Where more than this was left over, and nobody counts who waited, nobody was short of processor."""
+"""The share of idle CPU time above which there is no shortage, if the members' waiting time is not measured."""
 SCARCE: Final = 0.10
-"""Of its memory, so little that was free or could be freed."""
+"""The share of free or reclaimable memory below which memory is scarce."""
 WAITING: Final[Mapping[Resource, float]] = {"processor": 0.2, "memory": 0.1, "disk": 0.5}
-"""For so much of the time somebody waited."""
+"""The share of time that processes must wait for each resource for it to count as short."""
 _WAITS_CAUSED: Final[Mapping[LeverName, tuple[Resource, ...]]] = {
     "limit-cpu": ("processor",),
     "limit-memory": ("memory", "disk"),
     "limit-io": ("disk",),
     "fill-disk": ("disk",),
 }
-"""What a limited member waits for. The kernel counts that like any other wait. Reclaimed pages are read from disk again."""
+"""The resources that a limited member waits for, by lever.
+
+The kernel counts that like any other wait, and reclaimed pages are read from disk again.
+"""
 _BACKLOG_NS: Final = 10**9
-"""How long after a limit is lifted a member may still work off what it could not do."""
+"""How long a member may still work off its backlog after a limit is lifted."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MachineLook:
-    """What happened between two looks at the machine, in shares: of its processor time, or of the time that passed.
+    """The machine's resource usage between two samples, as shares of its CPU time or of the elapsed time.
 
-    ``others`` and ``own``: what the members did not use and what they did. ``own`` is None where nobody knows. ``waiting``: by
-    resource, where the kernel tells.
+    ``own``: the CPU share of the members, or None if unknown. ``others``: that of all other processes. ``waiting``: the share
+    of time in which processes waited, for each resource that the kernel reports.
     """
 
     start: int
@@ -62,16 +64,16 @@ class MachineLook:
     idle: float
     waiting: Mapping[str, float]
     held_up: float | None
-    """For how much of the time the threads of a member were ready and did not run, all together; None where nobody counts."""
+    """The share of time in which a member's threads, summed up, were runnable but not running; None if not measured."""
     theirs: Mapping[str, bool]
-    """Of memory and disk: whether the members had less than half of it, and whether there was hardly any memory left."""
+    """For memory and disk: whether the members used less than half. For memory, hardly any must be left as well."""
     unthrottled_held_up: float = 0.0
-    """Like ``held_up``, of the members that no CPU limit holds; 0 if that was not recorded."""
+    """Like ``cpu_wait``, for the members without a CPU limit; 0 if that was not recorded."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Shortage:
-    """A spell in which the machine was short of something that others took."""
+    """A period in which the machine was short of a resource that other programs used."""
 
     resource: Resource
     start: int
@@ -80,11 +82,12 @@ class Shortage:
 
 
 def shortages(record: Record) -> tuple[Shortage, ...]:
-    """Every spell, oldest first; looks in a row are one."""
+    """Return the machine's resource shortages during a run, with consecutive intervals merged."""
     return record.once("shortages", lambda: tuple(_joined(record)))
 
 
 def _joined(record: Record) -> Iterator[Shortage]:
+    """Yield the shortages of each resource, merging consecutive measuring intervals."""
     found: dict[Resource, Shortage] = {}
     for look in looks(record):
         for resource, reason in _short_of(look, limited=_limited(record, look)):
@@ -99,7 +102,7 @@ def _joined(record: Record) -> Iterator[Shortage]:
 
 
 def _limited(record: Record, look: MachineLook) -> frozenset[Resource]:
-    """The resources that a fault made members wait for during a look."""
+    """Return the resources that a fault made members wait for during a measuring interval."""
     return frozenset(
         resource
         for window in fault_windows(record)
@@ -111,7 +114,10 @@ def _limited(record: Record, look: MachineLook) -> frozenset[Resource]:
 
 
 def _short_of(look: MachineLook, *, limited: frozenset[Resource]) -> Iterator[tuple[Resource, str]]:
-    """Waiting for a ``limited`` resource is the fault's effect, and no evidence against the machine."""
+    """Yield each resource that was short during a measuring interval, with the reason.
+
+    Waiting for a ``limited`` resource is the fault's effect, and does not count.
+    """
     if look.stolen >= STOLEN:
         yield "processor", f"the host took away {look.stolen:.0%} of the CPU time (steal time)"
     elif look.own is not None and look.others >= max(TAKEN, look.own) and _held_up(look, limited):
@@ -128,7 +134,7 @@ def _short_of(look: MachineLook, *, limited: frozenset[Resource]) -> Iterator[tu
 
 
 def too_many(record: Record) -> str:
-    """That the members themselves kept the machine busy and each other waiting, and how many of them it carries; or nothing."""
+    """Describe how the members themselves overloaded the CPU and how many fit, or return an empty string."""
     busy = [look for look in looks(record) if look.own is not None and look.idle <= IDLE and look.own > look.others]
     held_up = [look for look in busy if _held_up(look, _limited(record, look))]
     members = len(record.started.plan.capabilities.members) if record.started is not None else 0
@@ -143,7 +149,7 @@ def too_many(record: Record) -> str:
 
 
 def _held_up(look: MachineLook, limited: frozenset[Resource]) -> bool:
-    """A busy machine holds nobody up who needs little and is let through: what counts is how long the members waited."""
+    """Return whether the members waited too long for a CPU. A busy machine alone need not delay them."""
     if "processor" in limited:
         return look.unthrottled_held_up >= HELD
     if look.held_up is None:
@@ -152,13 +158,16 @@ def _held_up(look: MachineLook, limited: frozenset[Resource]) -> bool:
 
 
 def _waited(look: MachineLook, resource: Resource) -> bool:
-    """Where the kernel does not tell who waited for a processor, that none was idle must do."""
+    """Return whether processes waited for a resource for too much of the time.
+
+    If the kernel does not report CPU pressure, it is assumed, so that the lack of idle time decides.
+    """
     usual = 1.0 if resource == "processor" else 0.0
     return look.waiting.get(resource, usual) >= WAITING[resource]
 
 
 def looks(record: Record) -> Iterator[MachineLook]:
-    """What the machine did from one look to the next."""
+    """Yield the machine's resource usage for each interval between two of its samples."""
     series = {
         (metric, label(one.labels, "of") or label(one.labels, "for")): _values(one)
         for metric in (PROCESSOR, WAITED, HELD_UP, MEMORY, DISK)
@@ -197,12 +206,12 @@ def looks(record: Record) -> Iterator[MachineLook]:
 
 
 def _values(series: Series) -> dict[int, float]:
-    """By instant; where it ended there is none."""
+    """Return a series as a mapping from time to value, without NaN values such as staleness markers."""
     return {time: value for time, value in zip(series.times, series.values, strict=True) if not math.isnan(value)}
 
 
 def _scarce(free: float | None, used: float | None) -> bool:
-    """Somebody waits for memory now and then on machines that have plenty: for a file that is read again, say."""
+    """Return whether little memory is free. Occasional waits for memory also occur on machines that have plenty."""
     return free is not None and used is not None and free < SCARCE * (free + used)
 
 

@@ -1,6 +1,6 @@
-"""What the runs of a scenario covered of the window in which they struck: moments, times, and the longest stretch left out.
+"""Summarises how the runs of a scenario covered its injection window: offsets, recovery times and the largest gap.
 
-Takes verdicts of one scenario; gives values and one sentence. A run that neither passed nor failed says nothing of its moment.
+Only runs that passed or failed count as covering their offset.
 """
 
 from __future__ import annotations
@@ -16,14 +16,17 @@ from meshkit_chaos.judge.verdict import Measurement, Strike, Strikes, Verdict
 
 
 def struck(runs: Sequence[Verdict]) -> Strikes | None:
-    """None where no run that decided something struck within a window."""
+    """Summarise the injection offsets and recovery times of a scenario's runs.
+
+    Return None if no run that passed or failed had an injection window.
+    """
     window = next((run.spread for run in runs if run.spread), None)
     counting = [run for run in runs if run.spread == window and run.moment is not None and run.verdict in ("pass", "fail")]
     if window is None or not counting:
         return None
     objective, limit = _tightest(counting)
     several = len({name for run in counting for name in _times(run)}) > 1
-    drawn = [_strike(run, objective) for run in counting if not run.aimed]  # what was chosen by other results is no evidence
+    drawn = [_strike(run, objective) for run in counting if not run.aimed]  # offsets chosen from other results are biased
     found = covered(
         [_strike(run, objective) for run in counting],
         window=window,
@@ -37,7 +40,10 @@ def struck(runs: Sequence[Verdict]) -> Strikes | None:
 
 
 def covered(strikes: Iterable[Strike], *, window: int, objective: str, limit: int, depending: bool = False) -> Strikes:
-    """What at least one strike covered of the window. ``depending``: whether it is known that the moment matters."""
+    """Summarise how one or more injections covered the injection window.
+
+    ``dependent`` is whether the recovery time is known to depend on the offset.
+    """
     at = tuple(sorted(strikes, key=lambda strike: strike.moment))
     found = Strikes(
         window=window,
@@ -52,17 +58,21 @@ def covered(strikes: Iterable[Strike], *, window: int, objective: str, limit: in
 
 
 def longest_gap(moments: Sequence[int], *, window: int) -> tuple[int, int]:
-    """The longest stretch of the window, from 0 to its end, between neighbours among ordered moments."""
+    """Return the start and end of the longest part of the window that contains none of the sorted offsets."""
     return max(pairwise((0, *moments, window)), key=lambda pair: pair[1] - pair[0])
 
 
 def _times(run: Verdict) -> dict[str, Measurement]:
+    """Return a run's measured recovery times by objective id, without informational objectives."""
     judged = (one for one in run.findings if one.about == "objective" and not one.informational)
     return {one.id: one.measured for one in judged if one.measured is not None}
 
 
 def _tightest(runs: Sequence[Verdict]) -> tuple[str, int]:
-    """The objective that came nearest to its limit, or furthest over it, in any run; empty where no time was measured."""
+    """Return the id and limit of the objective that came closest to, or furthest over, its limit in any run.
+
+    The id is empty if no time was measured.
+    """
     times = [(name, measured) for run in runs for name, measured in _times(run).items()]
     if not times:
         return "", 0
@@ -71,10 +81,12 @@ def _tightest(runs: Sequence[Verdict]) -> tuple[str, int]:
 
 
 def _end(measured: Measurement) -> int:
+    """Return a measurement's upper bound, or its lower bound if it has none."""
     return measured.lo if measured.hi is None else measured.hi
 
 
 def _strike(run: Verdict, objective: str) -> Strike:
+    """Kill or restart a simulated member, or make it step down as leader, according to ``effect``."""
     assert run.moment is not None
     measured = _times(run).get(objective)
     lo, hi = (measured.lo, measured.hi) if measured is not None else (None, None)
@@ -82,13 +94,14 @@ def _strike(run: Verdict, objective: str) -> Strike:
 
 
 def _reach(strike: Strike) -> int:
+    """Return the upper bound of an injection's recovery time, or else its lower bound, or else 0."""
     return strike.hi or strike.lo or 0
 
 
 def _sentence(struck: Strikes, *, of: str, undecided: Sequence[Strike] = ()) -> str:
     """Summarise the recovery times by injection offset, and name the largest gap between the offsets.
 
-    The time of a single strike is told beside the verdict already.
+    The time of a single injection is left out, because it is already shown next to the verdict.
     """
     if len(struck.strikes) == 1 and not undecided:
         return f"injected only at one offset, {say(struck.strikes[0].moment)} into a window of {say(struck.window)}"
@@ -96,13 +109,13 @@ def _sentence(struck: Strikes, *, of: str, undecided: Sequence[Strike] = ()) -> 
     if told := times_told(struck.strikes):
         summary += f": {of}recovery took {told}"
     summary += "; the recovery time depends on the offset" if struck.depends else ""
-    if undecided:  # they were run again at other moments, and may be the worst
+    if undecided:  # these were repeated at other offsets, and may be the worst
         summary += f"; no verdict at offset {listed([say(one.moment) for one in undecided])} (measured {times_told(undecided)})"
     return f"{summary}; the largest untested range of offsets is {say(struck.missed[0])} to {say(struck.missed[1])}"
 
 
 def times_told(strikes: Sequence[Strike]) -> str:
-    """``3 s to 7.9 s, worst 7.7–7.9 s at offset 4.6 s``. Empty if no time was measured."""
+    """Format recovery times as ``3 s to 7.9 s, worst 7.7–7.9 s at offset 4.6 s``. Empty if no time was measured."""
     known = [strike for strike in strikes if strike.lo is not None]
     if not known:
         return ""

@@ -1,12 +1,12 @@
-"""Would the objectives have noticed? Samples of a recorded run are distorted in memory and judged again.
+"""Mutation testing for objectives: distorts a recorded run's samples in memory, and evaluates them again.
 
-Takes a record; gives, for each key objective that passed and each distortion, what the judge says of it then. An objective that
-still passes although its indicator never recovered, vanished or was never seen to move is a defect of the scenario: its query
-or its limits do not measure what they claim. Samples are distorted, not verdicts, so the query is on trial too. The record
-itself is left as it is.
+An objective that still passes although its indicator never recovered, vanished or never moved is a defect of the scenario: its
+query or limits do not measure what they claim. Samples are distorted, not verdicts, so the query is tested too. The record
+itself is unchanged.
 
-A distortion is of the series that the indicator's query selects, from the act that the objective counts from (for ``stay``:
-within its phase). "Bad" is found by trial: the values of the last bad round, then zero, huge, rising and absent ones.
+A mutation changes the series that the indicator's query selects, from the injection or revert that the objective counts from
+(for ``stay``, within its phase). Bad values are found by trial: those of the last bad round, then zero, huge, rising and absent
+values.
 """
 
 from __future__ import annotations
@@ -40,15 +40,18 @@ MUTATIONS: Final[dict[MutationName, str]] = {
 }
 _LATE_ROUNDS: Final = 3
 _HUGE: Final = 1e6
-_RISE: Final = 1e4  # a second
-_MOST_GOOD: Final = 0.5  # a query over a range needs a while until it is bad
+_RISE: Final = 1e4
+_MOST_GOOD: Final = 0.5  # a range query takes a while to turn bad
 Value = Callable[[Series, int, float], float | None]
-"""(series, instant, recorded value) → the value instead, None: not there. Recorded is the staleness marker where it was not."""
+"""A function from (series, time, recorded value) to the replacement value, or None for no sample.
+
+The recorded value is the staleness marker where the series had no sample.
+"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Mutant:
-    """One objective under one distortion. ``must``: a pass would be a defect of the scenario."""
+    """The result of evaluating one objective under one mutation. ``must``: a pass would be a defect of the scenario."""
 
     objective: str
     mutation: MutationName
@@ -58,13 +61,13 @@ class Mutant:
 
     @property
     def survives(self) -> bool:
-        """Whether it stays green where it must not."""
+        """Whether the objective still passes under a mutation that it should have detected."""
         return self.must and self.verdict == "pass"
 
 
 @dataclass(frozen=True, slots=True)
 class _Stretch:
-    """From when to when samples are distorted."""
+    """The half-open time range in which samples are distorted."""
 
     begin: int
     end: int
@@ -74,7 +77,7 @@ class _Stretch:
 
 
 def mutants(record: Record, *, scenario: Scenario | None = None) -> Iterator[Mutant]:
-    """Every key objective that passed, under every distortion that can be made."""
+    """Yield the result of every applicable mutation for each non-informational objective that passed."""
     started = record.started
     if started is None:
         return
@@ -95,6 +98,7 @@ def mutants(record: Record, *, scenario: Scenario | None = None) -> Iterator[Mut
 
 
 def _distorted(record: Record, objective: Objective, indicator: Indicator) -> Iterator[tuple[MutationName, Record]]:
+    """Yield each applicable mutation for an objective, with a copy of the record that has the distorted samples."""
     whole = _stretch(record, objective)
     if whole is None:
         return
@@ -110,6 +114,7 @@ def _distorted(record: Record, objective: Objective, indicator: Indicator) -> It
 
 
 def _stretch(record: Record, objective: Objective) -> _Stretch | None:
+    """Return the period to distort: the phase of a ``stay`` objective, or everything after the injection or revert."""
     last = record.entries[-1].t + 1
     if objective.type.measures == "share":
         spans = [span for span in phase_spans(record) if span.phase == objective.during]
@@ -119,11 +124,13 @@ def _stretch(record: Record, objective: Objective) -> _Stretch | None:
 
 
 def _fault_began(record: Record, objective: Objective, whole: _Stretch) -> int:
+    """Return when the objective's fault was intended, or the start of ``period`` for a ``stay`` objective."""
     act = act_of(record, objective) if objective.type.measures == "time" else ""
     return whole.begin if isinstance(act, str) else act.since
 
 
 def _late(record: Record, objective: Objective, indicator: Indicator, whole: _Stretch) -> _Stretch | None:
+    """Return the part of ``period`` that ends a few rounds after the objective's limit, or None without a limit."""
     act = act_of(record, objective) if objective.type.measures == "time" else ""
     if isinstance(act, str) or objective.within is None:
         return None
@@ -132,9 +139,9 @@ def _late(record: Record, objective: Objective, indicator: Indicator, whole: _St
 
 
 def _made_bad(record: Record, indicator: Indicator, stretch: _Stretch) -> Record:
-    """The first distortion under which the indicator reads as bad.
+    """Return the record under the first distortion that makes the indicator bad during the period.
 
-    Where none does, the first one under which it is known at all: an objective that passes there cannot fail.
+    If none does, use the first one that leaves it good: an objective that passes there can never fail.
     """
     known = None
     changed = record
@@ -149,6 +156,7 @@ def _made_bad(record: Record, indicator: Indicator, stretch: _Stretch) -> Record
 
 
 def _bad_values(record: Record, indicator: Indicator, stretch: _Stretch) -> Iterator[Value]:
+    """Yield distortions that may make an indicator bad: its last bad values, then zero, huge, rising and absent."""
     bad = [point.tick for point in series_of(record, indicator) if point.state == "bad"]
     if bad and indicator.kind == "state":
         inside = [tick for tick in bad if stretch.holds(tick)]
@@ -160,19 +168,21 @@ def _bad_values(record: Record, indicator: Indicator, stretch: _Stretch) -> Iter
 
 
 def _where_it_was(value: Callable[[int, float], float | None]) -> Value:
+    """Return a distortion that applies ``transform`` to (time, value) only where the series has a sample."""
     return lambda _series, t, recorded: None if is_stale(recorded) else value(t, recorded)
 
 
 def _held(tick: int) -> Value:
-    """The value at one instant, for ever; nothing, where the series was not there then."""
+    """Return a distortion that repeats each series' value at ``tick``, or its absence at that time."""
     return lambda series, _t, _recorded: _at(series, tick)
 
 
 def _kept(before: int) -> Value:
-    """The last value before an instant, for ever; nothing, where there was none."""
+    """Return a distortion that repeats each series' last value before a time, or its absence."""
     last: dict[int, float] = {}
 
     def value(series: Series, _t: int, _recorded: float) -> float | None:
+        """Return the series' cached last value before the cut-off, or None if it had none."""
         if id(series) not in last:
             past = [found for time, found in zip(series.times, series.values, strict=True) if time < before]
             last[id(series)] = past[-1] if past else STALE
@@ -182,13 +192,14 @@ def _kept(before: int) -> Value:
 
 
 def _at(series: Series, tick: int) -> float | None:
+    """Return the value of a series at exactly ``tick``, or None if it is missing or stale."""
     place = bisect_left(series.times, tick)
     there = place < len(series.times) and series.times[place] == tick
     return series.values[place] if there and not is_stale(series.values[place]) else None
 
 
 def _changed(record: Record, indicator: Indicator, stretch: _Stretch, value: Value) -> Record:
-    """The record with other samples of the series that the indicator's query selects."""
+    """Return a copy of the record in which the series that the indicator's query selects are distorted."""
     try:
         query = parse(indicator.query)
     except PromQLError:
@@ -197,6 +208,7 @@ def _changed(record: Record, indicator: Indicator, stretch: _Stretch, value: Val
     view = PrometheusView(query, Facts(record.entries).scrape_config)
 
     def selected(one: Series) -> bool:
+        """Return whether a selector of the query matches the series."""
         return any(view.selects(selector, one.labels) for selector in query.selectors)
 
     series = {
@@ -207,7 +219,7 @@ def _changed(record: Record, indicator: Indicator, stretch: _Stretch, value: Val
 
 
 def _rewritten(series: Series, ticks: Sequence[int], stretch: _Stretch, value: Value) -> Series:
-    """One series with other values in a stretch, at every round of it."""
+    """Return a copy of a series whose values in the period are replaced at each of ``ticks``."""
     recorded = dict(zip(series.times, series.values, strict=True))
     changed = {time: found for time, found in recorded.items() if not stretch.holds(time)}
     for tick in ticks:
@@ -218,7 +230,7 @@ def _rewritten(series: Series, ticks: Sequence[int], stretch: _Stretch, value: V
 
 
 def _silenced(record: Record, indicator: Indicator, stretch: _Stretch) -> Record:
-    """Without the rounds of the indicator's source in a stretch."""
+    """Return a copy of the record without the rounds of the indicator's source during the period."""
     rounds = {
         source: tuple(one for one in several if source != indicator.source or not stretch.holds(one.tick))
         for source, several in record.samples.rounds.items()

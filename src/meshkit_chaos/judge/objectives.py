@@ -1,7 +1,6 @@
-"""Objectives → findings: each form to the module that judges it, and the indicators that a rollback must bring back.
+"""Evaluates objectives by their type, and checks the indicators that a rollback must restore.
 
-Takes a record and the scenario whose thresholds count. An objective that names an unknown indicator is inconclusive, as is
-everything that cannot be known.
+An objective that names an unknown indicator is inconclusive, as is everything else that cannot be determined.
 """
 
 from __future__ import annotations
@@ -28,17 +27,18 @@ from meshkit_chaos.judge.verdict import Finding, VerdictName
 from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.slo import Indicator, Objective
 
-_FRESH_ROUNDS = 2.5  # the last round may be on its way, and one may be skipped
+_FRESH_ROUNDS = 2.5  # the last round may be in flight, and one may be skipped
 
 
 def judge_objective(record: Record, objective: Objective, scenario: Scenario) -> Finding:
-    """Judge one objective against the record."""
+    """Evaluate one objective against a record. The result is inconclusive if a runner stall distorted the plan."""
     indicator = next((known for known in scenario.indicators if known.name == objective.indicator), None)
     if indicator is None:
         sentence = f"objective {objective.id} names the indicator {objective.indicator!r}, which the scenario does not have"
         return finding(objective, "inconclusive", sentence)
 
     def judged(seen: Record) -> Finding:
+        """Evaluate the objective on a variant of the record, as a ``stay`` objective or as a recovery time."""
         match objective.form:
             case "converge" | "recover":
                 return judge_time(seen, objective, indicator, scenario.objectives)
@@ -63,7 +63,7 @@ def judge_objective(record: Record, objective: Objective, scenario: Scenario) ->
 
 
 def judge_rollback(record: Record, scenario: Scenario) -> Iterator[Finding]:
-    """Whether each indicator of ``rollback.verify`` was good again in the end; nothing where no fault was injected."""
+    """Yield a finding on whether each ``rollback.verify`` indicator was good in the end, if any fault was injected."""
     if not fault_windows(record):
         return
     for name in scenario.rollback.verify:
@@ -80,6 +80,7 @@ def judge_rollback(record: Record, scenario: Scenario) -> Iterator[Finding]:
 
 
 def _verified(record: Record, indicator: Indicator) -> Finding:
+    """Judge whether an indicator was good in its last sample after the rollback, which must be recent."""
     since, seqs = _rolled_back(record)
     points = observed(record, indicator)
     last = next((point for point in reversed(points) if since is not None and point.start >= since), None)
@@ -118,7 +119,7 @@ def _verified(record: Record, indicator: Indicator) -> Finding:
 
 
 def _rolled_back(record: Record) -> tuple[int | None, tuple[int, ...]]:
-    """When everything was undone: the last revert's end, and where the journal says so."""
+    """Return when the last revert ended (or else when verification began), and the journal entries that show it."""
     reverts = [(entry.t, entry.seq) for entry, _ in record.of(ev.RevertDone)]
     verify = [(span.start, span.seq) for span in phase_spans(record) if span.phase == "verify"]
     if not reverts:

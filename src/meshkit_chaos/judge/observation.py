@@ -1,7 +1,7 @@
-"""What an objective is judged over: its indicator's points, the act it counts from, and when observation ended.
+"""Determines what a recovery time counts from, and over which samples and period it is evaluated.
 
-Takes a record and an objective; gives a ``Question`` for the estimator, or a plain sentence that says why there is none (the
-injection never came, was never acknowledged or never reverted). What is missing is never taken for good.
+The result is a ``RecoveryQuery`` for the estimator, or a sentence that explains why there is none: the injection never
+occurred, or was never acknowledged or reverted. Missing data never counts as good.
 """
 
 from __future__ import annotations
@@ -23,11 +23,12 @@ from meshkit_chaos.slo import Indicator, Objective
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Act:
-    """What a time is counted from: an injection, an undo or the start of a process. It came from ``begun`` to ``acknowledged``.
+    """The injection, revert or process start that a recovery time counts from.
 
-    The time until a started member is ready is the member's own. ``since`` is the intent of the injection ``node``, from when
-    a disturbance belongs to it. ``repetition`` is the next injection, for a ``recover`` whose fault comes again.
-    ``ready``: when the undo was complete and its members were ready; 0 for an injection.
+    It lasted from ``begun`` to ``acknowledged``. The time that a started member takes to become ready counts as recovery time.
+    ``since``: the intent of the injection ``node``, from which a disturbance is attributed to it. ``repetition``: the next
+    injection, for a ``recover`` whose fault is repeated. ``ready``: when the revert was complete and its members were ready; 0
+    for an injection.
     """
 
     name: str
@@ -42,13 +43,13 @@ class Act:
 
 
 def observed(record: Record, indicator: Indicator) -> tuple[IndicatorPoint, ...]:
-    """The indicator's points until observation ended: what teardown does to the members is not looked at."""
+    """Return an indicator's points up to the end of observation, which excludes the effects of the teardown."""
     end = observation_end(record)
     return tuple(point for point in series_of(record, indicator) if point.end <= end)
 
 
 def observation_end(record: Record) -> int:
-    """The instant at which teardown began, or the last one known."""
+    """Return the time at which the teardown began, or else the time of the last journal entry."""
     ends = [span.start for span in phase_spans(record) if span.phase == "teardown"]
     ends += [entry.t for entry, _ in record.of(ev.TeardownIntended)]
     last = record.entries[-1].t if record.entries else 0
@@ -56,12 +57,15 @@ def observation_end(record: Record) -> int:
 
 
 def watched_until(record: Record) -> int:
-    """Until when there must have been rounds: the end of the last settle phase; 0 for a run that never came there."""
+    """Return until when samples are expected: the end of the last settle phase, or 0 if the run never reached it."""
     return max((span.end for span in phase_spans(record) if span.phase == "settle"), default=0)
 
 
 def acts_of(record: Record, objective: Objective, objectives: Sequence[Objective] = ()) -> tuple[Act | str, ...]:
-    """All acts that an objective counts from, its main one first. ``objectives`` are all of the scenario."""
+    """Return every injection or revert that an objective counts from, the main one first.
+
+    A string explains why an origin is missing. ``objectives`` are all objectives of the scenario.
+    """
     windows = {window.node: window for window in sorted(struck(record), key=lambda window: window.intended)}
     first = act_of(record, objective)
     if isinstance(first, str):
@@ -73,7 +77,7 @@ def acts_of(record: Record, objective: Objective, objectives: Sequence[Objective
 
 
 def left_to_others(record: Record, objective: Objective, objectives: Sequence[Objective]) -> tuple[str, ...]:
-    """The steps that a ``converge`` would judge if no ``recover`` or ``stay`` objective named them."""
+    """Return the steps that a ``converge`` objective skips because a ``recover`` or ``stay`` objective names them."""
     if objective.type.starts_at != "injection":
         return ()
     injected = tuple(window.node for window in sorted(struck(record), key=lambda window: window.intended))
@@ -83,7 +87,7 @@ def left_to_others(record: Record, objective: Objective, objectives: Sequence[Ob
 
 
 def _earlier_repetitions(last: Act, windows: Sequence[FaultWindow]) -> Iterator[Act]:
-    """Each repetition of the step is judged, so that one slow member of a rolling restart shows."""
+    """Yield the origins of a step's earlier repetitions, so that one slow member in a rolling restart is detected."""
     for window in windows:
         if step_of(window.node) != step_of(last.node) or window.node == last.node or isinstance(act := _revert([window]), str):
             continue
@@ -93,7 +97,7 @@ def _earlier_repetitions(last: Act, windows: Sequence[FaultWindow]) -> Iterator[
 
 
 def act_of(record: Record, objective: Objective) -> Act | str:
-    """The main act that an objective counts from, or why there is none."""
+    """Return the main injection or revert that an objective counts from, or a sentence on why there is none."""
     windows = struck(record)
     if objective.after is not None:
         chosen = [window for window in windows if step_of(window.node) == objective.after]
@@ -114,6 +118,7 @@ def act_of(record: Record, objective: Objective) -> Act | str:
 
 
 def _injection(window: FaultWindow) -> Act | str:
+    """Return an injection as the origin of a recovery time, or a sentence if it was never acknowledged."""
     if window.acted is None:
         return f"the injection of {window.node} was never acknowledged" + (f": {window.failed}" if window.failed else "")
     return Act(
@@ -127,9 +132,9 @@ def _injection(window: FaultWindow) -> Act | str:
 
 
 def _revert(windows: Sequence[FaultWindow]) -> Act | str:
-    """The last revert; one that is missing or failed is not passed over for an earlier one.
+    """Return the last revert as the origin of a recovery time, or a sentence if any revert is missing or failed.
 
-    A restart has nothing left to undo, so its clock starts with the new process.
+    A restart has nothing to revert, so its time counts from the start of the new process.
     """
     pending = [window for window in windows if window.undone is None or window.revert_intended is None]
     if pending:
@@ -154,7 +159,7 @@ def _revert(windows: Sequence[FaultWindow]) -> Act | str:
 
 
 def question_of(record: Record, objective: Objective, indicator: Indicator, act: Act) -> Question:
-    """What the estimator is asked about a ``converge`` or ``recover`` objective."""
+    """Build the estimator's parameters for a ``converge`` or ``recover`` objective that counts from ``origin``."""
     return Question(
         kind=judged_as(indicator),
         since=act.since,
@@ -172,12 +177,12 @@ def question_of(record: Record, objective: Objective, indicator: Indicator, act:
 
 
 def _is_control(record: Record) -> bool:
-    """Where no fault came, there need not be a disturbance."""
+    """Return whether the record is of a control run, which has no faults and so needs no disturbance."""
     return record.started is not None and record.started.control
 
 
 def later_acts(record: Record, act: Act, objective: Objective, objectives: Sequence[Objective]) -> LaterActs:
-    """Our acts that can end the window of ``act``."""
+    """Return the later injections and reverts that can end the measurement window of ``origin``."""
     judges = [
         one
         for one in objectives
@@ -186,7 +191,7 @@ def later_acts(record: Record, act: Act, objective: Objective, objectives: Seque
     acts = (found for one in (objective, *judges) for found in acts_of(record, one, objectives))
     judged = {one.node for one in acts if not isinstance(one, str)}
     later = [window for window in struck(record) if window.intended >= act.begun and window.node != act.node]
-    undos = [window.revert_intended for window in struck(record) if not window.restarts]  # a restart has nothing to undo
+    undos = [window.revert_intended for window in struck(record) if not window.restarts]  # a restart has no revert
     return LaterActs(
         judged=tuple(window.intended for window in later if window.node in judged),
         injections=tuple(window.intended for window in later if window.node not in judged),

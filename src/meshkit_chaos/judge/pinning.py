@@ -1,4 +1,4 @@
-"""The quiet scenario that shows how steady an indicator is by itself, to be pasted. Takes a name, gives one line of YAML."""
+"""Builds the YAML for a suggested scenario that observes an indicator without faults."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ PASTE: Final = "to observe the system without faults, add this to `scenarios`: "
 
 
 def quiet_scenario(indicator: str) -> str:
-    """An item of ``scenarios``: two minutes in which nobody touches the mesh."""
+    """Return a one-line YAML item for ``scenarios`` that observes an indicator for two minutes without faults."""
     name = indicator[: _LONGEST - len(_ENDING)].rstrip("-") + _ENDING
     title = f"{indicator} stays good without faults"
     return f"- {{id: {name}, title: {title}, steps: [{{wait: 2m}}], objectives: [{{stay: {indicator}, during: hold}}]}}"

@@ -1,8 +1,8 @@
-"""The repeat plan: verdicts of repeated runs → one, by an exact and bounded rule, for each scenario × objective.
+"""Combines the verdicts of repeated runs into one verdict for each scenario and objective.
 
-"Up to n runs, fail at the k-th failure, pass at the (n-k+1)-th pass, stop then." Only passes and failures count towards it;
-runs that say neither (inconclusive, invalid) are repeated within their own small budget. One of the two is reached after n
-counted runs at the latest; where it is not reached, the result is never a pass.
+The rule is: run up to n times, and stop with a failure at the k-th failure or with a pass at the (n-k+1)-th pass. Only passes
+and failures count. Inconclusive and invalid runs are repeated within a small separate budget. A decision is reached after n
+counted runs at the latest; without one, the result is never a pass.
 """
 
 from __future__ import annotations
@@ -21,12 +21,15 @@ from meshkit_chaos.scenario.model import Repeats
 
 _MOST_EXTRA = 2
 _UNSEEN = 4
-"""One in so many runs of a search may decide nothing."""
+"""A search for the worst offset tolerates one undecided run in this many."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RepeatDecision:
-    """``continue`` (``verdict`` is what it would be if no more runs came) or ``decided``. ``flaky``: a pass with failures."""
+    """The state of a repeat plan: ``continue`` or ``decided``.
+
+    While it continues, ``verdict`` is the result if no more runs came. ``flaky``: the plan passed although some runs failed.
+    """
 
     state: Literal["continue", "decided"]
     verdict: VerdictName
@@ -35,12 +38,12 @@ class RepeatDecision:
 
 
 def extra_runs(repeats: Repeats) -> int:
-    """How many runs that decide nothing are made up for: none for a single run, one or two for a repeated one."""
+    """Return how many undecided runs may be repeated: none for a single run, and one or two for a repeated scenario."""
     return min(_MOST_EXTRA, repeats.up_to - 1)
 
 
 def decide(repeats: Repeats, verdicts: Sequence[VerdictName]) -> RepeatDecision:
-    """Apply the plan to runs in their order; what comes after the decision changes nothing."""
+    """Apply a repeat plan to the verdicts of runs in order. Runs after the decision are ignored."""
     passes_needed = repeats.up_to - repeats.fail_at + 1
     passes = failures = neither = 0
     for verdict in verdicts:
@@ -58,7 +61,10 @@ def decide(repeats: Repeats, verdicts: Sequence[VerdictName]) -> RepeatDecision:
 
 
 def decide_sought(verdicts: Sequence[VerdictName]) -> RepeatDecision:
-    """Decide a search for the worst moment: a failure at any moment is one. Moments that nobody saw well are no passes."""
+    """Decide a search for the worst injection offset.
+
+    A failure at any offset fails it, and too many undecided runs prevent a pass.
+    """
     failures, passes = verdicts.count("fail"), verdicts.count("pass")
     neither = len(verdicts) - failures - passes
     if failures:
@@ -69,10 +75,12 @@ def decide_sought(verdicts: Sequence[VerdictName]) -> RepeatDecision:
 
 
 def _of(some: int, runs: int) -> str:
+    """Format ``2 of 3 runs``, or ``the run`` if there is only one."""
     return f"{some} of {counted(runs, 'run')}" if runs > 1 else "the run"
 
 
 def _decided(verdict: VerdictName, sentence: str, neither: int, *, flaky: bool = False) -> RepeatDecision:
+    """Build a final decision, and mention the number of runs that neither passed nor failed."""
     more = f" ({counted(neither, 'more run')} neither passed nor failed)" if neither else ""
     return RepeatDecision(state="decided", verdict=verdict, sentence=sentence + more, flaky=flaky)
 
@@ -80,7 +88,10 @@ def _decided(verdict: VerdictName, sentence: str, neither: int, *, flaky: bool =
 def _undecided(
     state: Literal["continue", "decided"], verdicts: Sequence[VerdictName], passes: int, failures: int
 ) -> RepeatDecision:
-    """Neither count was reached. Runs that all say the same, and that no pass or failure contradicts, say that together."""
+    """Build the decision for a plan that reached neither enough passes nor enough failures.
+
+    It is inconclusive, unless all runs have the same other verdict, such as ``invalid``.
+    """
     same = set(verdicts)
     verdict: VerdictName = worst(same) if len(same) == 1 and not passes and not failures else "inconclusive"
     tally = f"{passes} passed, {failures} failed, {len(verdicts) - passes - failures} neither"
@@ -91,7 +102,10 @@ def _undecided(
 
 
 def objective_verdicts(verdict: Verdict) -> dict[str, VerdictName]:
-    """What one run says about each objective that counts, its broken assumptions, outcome and environment included."""
+    """Return each non-informational objective's verdict in a run, worsened by the run's other findings.
+
+    Those are the findings on assumptions, outcome and environment.
+    """
     around = [finding.verdict for finding in verdict.findings if finding.about != "objective" and not finding.informational]
     return {
         finding.id: worst([finding.verdict, *around])
@@ -103,10 +117,10 @@ def objective_verdicts(verdict: Verdict) -> dict[str, VerdictName]:
 def decide_scenario(
     repeats: Repeats, runs: Sequence[Verdict], *, sought: bool = False
 ) -> tuple[RepeatDecision, dict[str, RepeatDecision]]:
-    """Decide each objective over all runs of one scenario, and the scenario as the worst of them.
+    """Decide each objective over all runs of a scenario. Return the scenario's decision and those by objective.
 
-    It is over as soon as one objective has failed, or all are decided. A run that says nothing about an objective (it never
-    began, its record is damaged) counts for it with the verdict of the whole run.
+    The scenario gets the worst result, and is decided once one objective has failed or all are decided. A run without a finding
+    for an objective (it never began, or its record is damaged) counts with its overall verdict.
     """
     spoken = [objective_verdicts(run) for run in runs]
     names = list(dict.fromkeys(name for said in spoken for name in said)) or [""]
@@ -119,7 +133,7 @@ def decide_scenario(
 
 
 def _with_excused(decision: RepeatDecision, runs: Sequence[Verdict]) -> RepeatDecision:
-    """A pass must not hide that a run missed an objective, even if the system was not to blame."""
+    """Add a note to a pass if runs missed an objective but were excused, so that the pass does not hide them."""
     excused = sum(any(EXCUSED in one.sentence and not one.informational for one in run.findings) for run in runs)
     if decision.verdict != "pass" or not excused:
         return decision
@@ -128,10 +142,12 @@ def _with_excused(decision: RepeatDecision, runs: Sequence[Verdict]) -> RepeatDe
 
 
 def _at_best_inconclusive(verdict: VerdictName) -> VerdictName:
+    """Return the verdict, with a pass downgraded to inconclusive."""
     return "inconclusive" if verdict == "pass" else verdict
 
 
 def _joined(decisions: dict[str, RepeatDecision]) -> RepeatDecision:
+    """Combine the decisions of a scenario's objectives into the worst one. A decided failure ends the repeats."""
     failed = [name for name, decision in decisions.items() if decision.state == "decided" and decision.verdict == "fail"]
     going_on = not failed and any(decision.state == "continue" for decision in decisions.values())
     verdict: VerdictName = "fail" if failed else worst(decision.verdict for decision in decisions.values())
@@ -157,7 +173,7 @@ def join(
     owner: str = "",
     sought: bool = False,
 ) -> Repetition:
-    """Join all runs of one scenario, in their order. None at all, or too few for the plan, is never a pass."""
+    """Combine the runs of one scenario, in order, into its result. Too few runs for the plan never give a pass."""
     decision, objectives = decide_scenario(repeats, runs, sought=sought)
     sentence = decision.sentence if runs else "the scenario was selected, but none of its runs has a result"
     if decision.verdict == "not-run":
@@ -177,26 +193,26 @@ def join(
 
 
 def _why_not_run(runs: Sequence[Verdict]) -> str:
-    """What kept the last run from beginning: whoever reads only the scenario's own line must find it there."""
+    """Return why the last run could not start, so that the scenario's summary line can show it."""
     return next((finding.sentence for finding in runs[-1].findings if finding.verdict == "not-run"), "") if runs else ""
 
 
 def blame(repeats: Repeats, p_fail: float) -> float:
-    """The chance that a plan blames a scenario × objective that fails each run with chance ``p_fail``, exactly.
+    """Return the exact probability that a repeat plan fails an objective that fails each run with ``p_fail``.
 
-    Stopping early does not change who wins: it is the chance of at least k failures in n runs.
+    Stopping early does not change the result, so this is the probability of at least k failures in n runs.
     """
     n, k = repeats.up_to, repeats.fail_at
     return sum(comb(n, failures) * p_fail**failures * (1 - p_fail) ** (n - failures) for failures in range(k, n + 1))
 
 
 def chances(repeats: Repeats, p_fail: float, *, objectives: int = 1) -> float:
-    """The chance that at least one of so many independent, equal objectives is blamed."""
+    """Return the probability that a repeat plan fails at least one of several independent, identical objectives."""
     return 1 - (1 - blame(repeats, p_fail)) ** objectives
 
 
 def sees(repeats: Repeats, *, objectives: int = 1, p_seldom: float = 0.02, p_often: float = 0.5) -> str:
-    """What a plan can see, in one sentence."""
+    """Describe in one sentence how often a repeat plan fails a scenario with a low and with a high failure rate."""
     runs = f"up to {counted(repeats.up_to, 'run')}, fail at the {_ordinal(repeats.fail_at)} failure"
     seldom = (
         f"a scenario with a {_percent(p_seldom)} failure rate fails in {_percent(blame(repeats, p_seldom))} of nightly runs"
@@ -207,6 +223,7 @@ def sees(repeats: Repeats, *, objectives: int = 1, p_seldom: float = 0.02, p_oft
 
 
 def _share(share: float) -> str:
+    """Format a fraction as ``half the time`` or ``20 % of the time``."""
     return "half the time" if share == 0.5 else f"{_percent(share)} of the time"
 
 

@@ -1,13 +1,14 @@
-"""``stay`` objectives: for how long of a phase an indicator was out of its band, as one finding.
+"""Evaluates ``stay`` objectives: for how much of a phase an indicator was outside its threshold.
 
-An outage is only seen where somebody looks. It lasted at least from the first bad look to the last one, and at most from the
-good one before to the good one behind: what was bad is an interval, as every time is. One that was first seen after the phase
-belongs to the injection or undo that came then; without one, it may have begun in the phase.
-A counter shows only between which two scrapes it rose: its outage lasted at least
-from the end of the first such span to the start of the last, and at most for all of them.
+The length of an outage is an interval. It lasted at least from the first bad sample to the last, and at most from the good
+sample before to the good one after. An outage first seen after the phase is attributed to the injection or revert at that time;
+without one, it may have begun in the phase.
 
-Bad stretches no longer than ``tolerate`` do not count; the sentence tells them all the same. Unknown time cannot hide anything:
-a pass must hold had all of it been bad, and a fail had all of it been good. A phase without a known good round never passes.
+A counter only shows between which two scrapes it rose. Its outage lasted at least from the end of the first such span to the
+start of the last, and at most for all of them.
+
+Outages no longer than ``tolerate`` do not count, but are still reported. Unknown time cannot hide anything: a pass must hold if
+all of it was bad, and a failure if all of it was good. A phase without a known good round never passes.
 """
 
 from __future__ import annotations
@@ -34,15 +35,15 @@ from meshkit_chaos.plan.model import HoldNode, UntilNode
 from meshkit_chaos.slo import Goodness, Indicator, IndicatorKind, Objective
 
 _GAP_ROUNDS = 1.5  # beyond this a round is missing
-_TOLERATED_ROUNDS = 2  # a clean hand-over inside one round can show none or two
+_TOLERATED_ROUNDS = 2  # a clean handover within one round can show no leader or two
 _MS = 10**6
 
 
 @dataclass(frozen=True, slots=True)
 class LookSpan:
-    """A stretch of time that a look stands for, until the next one. ``look``: from its first request to its last answer.
+    """The period that one sample represents, up to the next sample.
 
-    None: the whole stretch is known.
+    ``sampled`` runs from the sample's first request to its last response. If it is None, the state applies to the whole period.
     """
 
     start: int
@@ -53,7 +54,7 @@ class LookSpan:
 
 @dataclass(frozen=True, slots=True)
 class _Stretch:
-    """Neighbouring cells of one kind, and between what the truth of them lies."""
+    """Consecutive bad or doubtful sample spans, with the shortest (``least``) and longest (``most``) possible extent."""
 
     start: int
     end: int
@@ -64,7 +65,7 @@ class _Stretch:
 
 
 class _Outages(NamedTuple):
-    """The stretches that were bad, and those that were bad or unknown."""
+    """An indicator's outages: those that were ``bad``, and the ``doubtful`` ones that were bad or unknown."""
 
     bad: tuple[_Stretch, ...]
     doubtful: tuple[_Stretch, ...]
@@ -72,30 +73,36 @@ class _Outages(NamedTuple):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Tolerance:
-    """Which bad stretches do not count: no longer than ``given``; where nothing is said, those seen in two rounds at most."""
+    """The rule for which outages are ignored: those up to ``given`` ns long or, by default, up to two rounds."""
 
     given: int | None
     every: int
 
     def surely_over(self, stretch: _Stretch) -> bool:
+        """Return whether an outage was certainly longer than is tolerated."""
         if self.given is None:
             return self._seen_over(stretch)
         return self.given == 0 or stretch.least[1] - stretch.least[0] > self.given
 
     def perhaps_over(self, stretch: _Stretch) -> bool:
+        """Return whether an outage may have been longer than is tolerated."""
         if stretch.unfinished:  # it may never end
             return True
         longest = stretch.most[1] - stretch.most[0]
-        if self.given is None:  # one unknown round can stand for a long time, if its requests left late
+        if self.given is None:  # one unknown round can cover a long time if its requests were sent late
             return self._seen_over(stretch) or (stretch.unknown and longest > (_TOLERATED_ROUNDS + _GAP_ROUNDS) * self.every)
         return longest > self.given
 
     def _seen_over(self, stretch: _Stretch) -> bool:
+        """Return whether an outage was seen for more than the two rounds that are tolerated by default."""
         return stretch.end - stretch.start > _TOLERATED_ROUNDS * self.every
 
 
 def judge_share(record: Record, objective: Objective, indicator: Indicator) -> Finding:
-    """Judge one ``stay`` objective. If a stall may have moved the border of its phase, the verdict must hold for both."""
+    """Evaluate one ``stay`` objective.
+
+    If a runner stall may have moved the boundary of its phase, the verdict must hold either way.
+    """
     spans = spans_of(record, objective.during)
     judged = judge_over(spans, record, objective, indicator)
     if judged.verdict == "fail" and judged.share is not None and _may_fit_the_planned_phase(record, objective, judged.share):
@@ -116,7 +123,10 @@ def judge_share(record: Record, objective: Objective, indicator: Indicator) -> F
 
 
 def _may_fit_the_planned_phase(record: Record, objective: Objective, share: Share) -> bool:
-    """Whether the bad time is over ``allowed`` only because the run ended early. The plan bounds the length of a hold only."""
+    """Return whether the bad time may exceed the allowed share only because the run ended early.
+
+    The plan limits the length of the hold phase only.
+    """
     if not share.allowed or objective.during == "baseline" or record.started is None or outcome_of(record) == "completed":
         return False
     aborted = record.first(ev.AbortDecided)
@@ -130,7 +140,7 @@ def _may_fit_the_planned_phase(record: Record, objective: Objective, share: Shar
 
 
 def judge_over(spans: Sequence[PhaseSpan], record: Record, objective: Objective, indicator: Indicator) -> Finding:
-    """Judge a ``stay`` objective over the given spans of time, which need not be those of its phase."""
+    """Evaluate a ``stay`` objective over the given time spans, which need not be those of its phase."""
     if not spans:
         return finding(
             objective, "inconclusive", f"{indicator.name} was not evaluated, because the run has no {objective.during} phase"
@@ -153,7 +163,10 @@ def judge_over(spans: Sequence[PhaseSpan], record: Record, objective: Objective,
 def _unless_too_old(
     passed: Finding, record: Record, objective: Objective, points: Sequence[IndicatorPoint], tolerance: Tolerance
 ) -> Finding:
-    """Rounds repeat the value of a slow recording rule or job, so an outage can hide although none of them is missing."""
+    """Make a pass inconclusive if its values were old enough to hide an outage.
+
+    Rounds repeat the value of a slow recording rule or scrape job, so this can happen although no round is missing.
+    """
     age = max((point.tick - point.start for point in points if point.state == "good"), default=0)
     usual = _TOLERATED_ROUNDS * tolerance.every
     if record.first(ev.SourceDescribed) is None or age <= max(tolerance.given or 0, usual) + usual:
@@ -170,14 +183,17 @@ def _unless_too_old(
 
 
 def _acts(record: Record) -> list[int]:
-    """A restart has nothing to undo."""
+    """Return the times at which injections and reverts began. A restart has no revert."""
     windows = fault_windows(record)
     undos = (window.revert_intended for window in windows if not window.restarts)
     return [*(window.intended for window in windows), *filter(None, undos)]
 
 
 def _without_handovers(record: Record, points: Sequence[IndicatorPoint]) -> Sequence[IndicatorPoint]:
-    """A round that spans an undo mixes answers from before and after it, so alone it does not split an outage in two."""
+    """Mark a single good round between bad ones as unknown if it overlaps the start of a revert.
+
+    Such a round mixes responses from before and after the revert, so it must not split an outage in two.
+    """
     undos = [undo for window in fault_windows(record) if (undo := window.revert_intended) is not None]
     known = list(points)
     for place in range(1, len(points) - 1):
@@ -192,21 +208,24 @@ def _without_handovers(record: Record, points: Sequence[IndicatorPoint]) -> Sequ
 
 
 def _given(objective: Objective, kind: IndicatorKind) -> int | None:
-    """What is tolerated. An event is over in one round, however bad it was: none is tolerated unless the document says so."""
+    """Return the tolerated outage length in ns, or None for the default of two rounds.
+
+    An event is over in one round however bad it was, so by default none is tolerated.
+    """
     if objective.tolerate is not None:
         return objective.tolerate.ns
     return 0 if kind == "event" else None
 
 
 def _is_of(point: IndicatorPoint, span: PhaseSpan, kind: IndicatorKind) -> bool:
-    """Whether a look tells of a phase: a rule that was evaluated before it does not, however often its sample is read."""
+    """Return whether a point is evidence about a phase. The value of a rule that was evaluated earlier is not."""
     return span.start <= (point.start if kind == "state" else point.tick) and point.tick <= span.end
 
 
 def cells_of(points: Sequence[IndicatorPoint], every: int, kind: IndicatorKind) -> Iterator[LookSpan]:
-    """Give each point its time; where rounds are missing the time is unknown."""
+    """Yield the period that each point represents, and unknown periods where rounds are missing."""
     for earlier, later in pairwise(points):
-        if kind == "event":  # a counter's span holds for all the time since the earlier round
+        if kind == "event":  # a counter's state applies to all the time since the earlier round
             yield LookSpan(earlier.tick, later.tick, later.state)
             continue
         missing = later.tick - earlier.tick > _GAP_ROUNDS * every
@@ -220,12 +239,13 @@ def cells_of(points: Sequence[IndicatorPoint], every: int, kind: IndicatorKind) 
 
 
 def bad_share(points: Sequence[IndicatorPoint], span: PhaseSpan, *, every: int, kind: IndicatorKind) -> float:
-    """For which share of a phase it was bad, each look standing for the time until the next one."""
+    """Return the fraction of a phase in which an indicator was bad, with each sample lasting until the next."""
     bad = sum(_overlap(cell.start, cell.end, span) for cell in cells_of(points, every, kind) if cell.state == "bad")
     return bad / (span.end - span.start) if span.end > span.start else 0.0
 
 
 def _of_state(cells: Sequence[LookSpan]) -> _Outages:
+    """Group the sample spans of a state indicator into bad outages and bad-or-unknown outages."""
     return _Outages(
         bad=tuple(_stretches(cells, lambda cell: cell.state == "bad")),
         doubtful=tuple(_stretches(cells, lambda cell: cell.state != "good")),
@@ -235,7 +255,10 @@ def _of_state(cells: Sequence[LookSpan]) -> _Outages:
 def _of_counter(
     points: Sequence[IndicatorPoint], cells: Sequence[LookSpan], spans: Sequence[PhaseSpan], every: int
 ) -> _Outages:
-    """Any time in which an increase can have happened is doubtful. Only an increase that lies inside the phase is certain."""
+    """Find the outages of a counter indicator.
+
+    Any time in which an increase may have occurred is doubtful. Only an increase that lies inside the phase is certain.
+    """
     possible = [when for point in points if point.state != "good" for when in point.rose or ((point.start, point.end),)]
     possible += [(cell.start, cell.end) for cell in cells if cell.state == "unknown"]
     union = _union(possible)
@@ -245,7 +268,7 @@ def _of_counter(
 
 
 def _bursts(points: Sequence[IndicatorPoint], every: int) -> Iterator[list[IndicatorPoint]]:
-    """Runs of bad spans. A span that is longer than usual may hide a break between two outages, so it stands alone."""
+    """Yield groups of consecutive bad points. An unusually long span stands alone, because it may hide a break."""
     burst: list[IndicatorPoint] = []
     for earlier, point in zip([*points[:1], *points], points, strict=False):
         alone = point.tick - earlier.tick > _GAP_ROUNDS * every or point.end - point.start > LONGEST_SPAN_ROUNDS * every
@@ -261,6 +284,7 @@ def _bursts(points: Sequence[IndicatorPoint], every: int) -> Iterator[list[Indic
 
 
 def _burst(points: Sequence[IndicatorPoint], spans: Sequence[PhaseSpan]) -> _Stretch:
+    """Convert a group of consecutive bad counter points to an outage with its shortest and longest extent."""
     first, last = min(point.end for point in points), max(point.start for point in points)
     most = (min(point.start for point in points), points[-1].end)
     inside = [
@@ -276,6 +300,7 @@ def _burst(points: Sequence[IndicatorPoint], spans: Sequence[PhaseSpan]) -> _Str
 
 
 def _union(spans: Sequence[tuple[int, int]]) -> list[tuple[int, int]]:
+    """Merge overlapping (start, end) intervals, and return them sorted."""
     union: list[tuple[int, int]] = []
     for start, end in sorted(spans):
         if union and start <= union[-1][1]:
@@ -286,7 +311,7 @@ def _union(spans: Sequence[tuple[int, int]]) -> list[tuple[int, int]]:
 
 
 def measure(cells: Sequence[LookSpan], spans: Sequence[PhaseSpan], *, tolerance: Tolerance, allowed: float) -> Share:
-    """The share of a state indicator."""
+    """Measure for how much of the given phases a state indicator was bad or unknown."""
     padded = _padded(cells, spans, tolerance.every)
     return _share(padded, _of_state(padded), spans, tolerance=tolerance, allowed=allowed)
 
@@ -300,12 +325,14 @@ def _share(
     allowed: float,
     acts: Sequence[int] | None = None,
 ) -> Share:
-    """The share's numbers; stretches are followed beyond the phase's ends, and counted inside it.
+    """Compute the observed, bad and unknown time within the phases.
 
-    ``acts``: when injections and undos began. None means that one ends each phase.
+    An outage's full length decides whether it is tolerated, but only its part inside a phase is counted. ``action_times`` are
+    when injections and reverts began; None means that one ends each phase.
     """
 
     def may_begin_in(stretch: _Stretch, span: PhaseSpan) -> bool:
+        """Return whether an outage may have begun in a phase, and not with a later injection or revert."""
         caused_later = acts is None or any(stretch.most[0] <= act <= stretch.least[0] for act in acts)
         return stretch.start < span.end or not caused_later
 
@@ -324,12 +351,16 @@ def _share(
 
 
 def _forgiven(outages: _Outages, spans: Sequence[PhaseSpan], *, tolerance: Tolerance) -> tuple[int, int]:
-    """For how long, at least and at most, it was bad in stretches that are tolerated."""
+    """Return the lower and upper bound of the time in tolerated outages within the phases, in ns."""
     left = [one for one in outages.bad if not tolerance.perhaps_over(one) and _inside(one.start, one.end, spans)]
     return sum(_inside(*one.least, spans) for one in left), sum(_inside(*one.most, spans) for one in left)
 
 
 def verdict_of(share: Share, *, any_good: bool) -> VerdictName:
+    """Return ``fail`` if the bad time certainly exceeds the allowed share, and ``pass`` if it certainly does not.
+
+    A pass also needs a good sample. Anything else is inconclusive.
+    """
     if share.observed <= 0:
         return "inconclusive"
     if share.least > share.allowed * share.observed:
@@ -348,6 +379,7 @@ def _padded(cells: Sequence[LookSpan], spans: Sequence[PhaseSpan], every: int) -
 
 
 def _stretches(cells: Sequence[LookSpan], counts: Callable[[LookSpan], bool]) -> Iterator[_Stretch]:
+    """Yield an outage for each group of consecutive sample spans that satisfy ``predicate``."""
     before: LookSpan | None = None
     groups = [(wanted, list(group)) for wanted, group in groupby(cells, key=counts)]
     for place, (wanted, group) in enumerate(groups):
@@ -358,9 +390,10 @@ def _stretches(cells: Sequence[LookSpan], counts: Callable[[LookSpan], bool]) ->
 
 
 def _stretch(cells: Sequence[LookSpan], before: LookSpan | None, behind: LookSpan | None) -> _Stretch:
+    """Build an outage from consecutive sample spans. The spans ``before`` and ``after`` bound its longest extent."""
     first, last = cells[0], cells[-1]
     least = (first.look[1] if first.look else first.start, last.look[0] if last.look else last.end)
-    if least[1] <= least[0]:  # one look: it was bad for a moment, of which nobody knows more
+    if least[1] <= least[0]:  # a single sample only shows that it was bad for an instant
         least = (least[1], least[1] + 1)
     return _Stretch(
         start=first.start,
@@ -376,22 +409,24 @@ def _stretch(cells: Sequence[LookSpan], before: LookSpan | None, behind: LookSpa
 
 
 def _inside(start: int, end: int, spans: Sequence[PhaseSpan]) -> int:
+    """Return how much of the interval from ``start`` to ``end`` lies within the phases, in ns."""
     return sum(_overlap(start, end, span) for span in spans)
 
 
 def _overlap(start: int, end: int, span: PhaseSpan) -> int:
+    """Return how much of the interval from ``start`` to ``end`` lies within one phase, in ns."""
     return max(0, min(end, span.end) - max(start, span.start))
 
 
 def _bad_for(share: Share) -> str:
-    """For how long it was bad, as far as that counts."""
-    if share.unknown:  # which the longest time includes, and the sentence tells apart
+    """Format the bad time that counts against a ``stay`` objective, as an interval if no time is unknown."""
+    if share.unknown:  # the upper bound includes unknown time, which is reported separately
         return say(share.bad)
     return say_between(share.least - share.least % _MS, min(share.most, share.observed)) if share.most else say(0)
 
 
 def _shares_told(share: Share, forgiven: tuple[int, int], *, during: str) -> tuple[str, str]:
-    """How long it was bad, and how much of that is allowed or tolerated."""
+    """Return two phrases: how long the indicator was bad, including tolerated time, and the allowed share."""
     bad, allowed = _bad_for(share), f"({say_share(share.allowed)} allowed)"
     if not forgiven[1]:
         return f"bad for {bad} of {during}", allowed
@@ -412,6 +447,7 @@ def _told(
     points: Sequence[IndicatorPoint],
     spans: Sequence[PhaseSpan],
 ) -> Finding:
+    """Build the finding of a ``stay`` objective, with its explanation and hints."""
     name, during = indicator.name, objective.during
     if not points:
         sentence = f"{name} has no samples during {during}"

@@ -1,4 +1,4 @@
-"""What a record shows of a runner that was too slow, and what that cost."""
+"""Determines from a record when the runner was stalled, and how that changed the run's timing."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ from meshkit_chaos.judge.phrases import counted, listed, say
 from meshkit_chaos.scenario.model import ParallelStep, RepeatStep, Step
 
 _SOON_NS: Final = 500 * 10**6
-"""An undo that begins this soon after a stall was waiting for it. A stall is also noticed a little late."""
+"""A revert that begins this soon after a stall was delayed by it. A stall is also noticed a little late."""
 _CHANGES_THE_PLAN_NS: Final = 10**9
-"""Shorter stalls are common on CI runners, and within what a step's timing varies anyway."""
+"""The shortest stall that changes the plan. Shorter ones are common in CI, and within a step's normal variation."""
 _MISSED: Final = 1.5
 
 
 def lateness(record: Record) -> str:
-    """How the runner was late, in words, or an empty string."""
+    """Describe how long the runner was stalled and how often probes were late, or return an empty string."""
     stalls = [entry.t - event.since for entry, event in record.of(ev.RunnerStalled)]
     late = 0
     for name, probe in probes_of(record.started.plan.scenario.indicators if record.started else ()).items():
@@ -32,7 +32,7 @@ def lateness(record: Record) -> str:
 
 
 def undo_delay(record: Record, since: int, until: int) -> int:
-    """By how much stalls kept faults in force for longer than planned between two instants, in ns."""
+    """Return how much longer than planned runner stalls kept faults active between two times, in ns."""
     undos = [
         (window.intended, window.acted) if window.restarts else (window.revert_intended, window.undone)
         for window in fault_windows(record)
@@ -45,7 +45,7 @@ def undo_delay(record: Record, since: int, until: int) -> int:
 
 
 def delayed_step(record: Record) -> Clouded | None:
-    """The rest of the run from the first long stall that delayed an undo or a later injection."""
+    """Return the period from the first long stall that delayed a revert or later injection to the run's end, or None."""
     windows = sorted(fault_windows(record), key=lambda window: window.intended)
     steps = [(f"the injection of {one.node}", one.intended - _SOON_NS, one.intended) for one in windows[1:]]
     for one in windows:
@@ -62,7 +62,7 @@ def delayed_step(record: Record) -> Clouded | None:
 
 
 def shortened_gap(record: Record) -> str:
-    """The fault that a stall kept in force for longer although the next injection did not wait for that, or an empty string."""
+    """Return the fault whose revert a stall delayed while the next injection stayed on schedule, or an empty string."""
     if record.started is None or not _on_a_clock(record.started.plan.scenario.steps):
         return ""
     windows = fault_windows(record)
@@ -77,14 +77,17 @@ def shortened_gap(record: Record) -> str:
 
 
 def time_lost(record: Record, node: str) -> int:
-    """How much of the planned time before the next injection an injection took itself, in ns."""
+    """Return how much of the time before the next scheduled injection this injection itself took, in ns.
+
+    It is 0 if no step starts at a fixed time.
+    """
     if record.started is None or not _on_a_clock(record.started.plan.scenario.steps):
         return 0
     return next(((one.injected or one.intended) - one.intended for one in fault_windows(record) if one.node == node), 0)
 
 
 def _on_a_clock(steps: Iterable[Step]) -> bool:
-    """Whether a step can begin at a fixed time, instead of after the step before it."""
+    """Return whether any step can begin at a fixed time, instead of after the previous step."""
     return any(
         isinstance(step, ParallelStep) or (isinstance(step, RepeatStep) and (step.every.ns or _on_a_clock(step.steps)))
         for step in steps

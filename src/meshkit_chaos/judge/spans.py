@@ -1,4 +1,7 @@
-"""When a phase was, as ``stay`` means it: an injection lasts over its turns, a hold only while a fault is held."""
+"""Determines the time spans of each phase as ``stay`` objectives define them.
+
+A rolling injection lasts until its last member is back, and a hold lasts only while a fault is active.
+"""
 
 from __future__ import annotations
 
@@ -13,11 +16,11 @@ from meshkit_chaos.slo import PhaseName
 
 
 def spans_of(record: Record, during: PhaseName | None, *, without_stalls: bool = False) -> tuple[PhaseSpan, ...]:
-    """When a phase was. The injection of a fault that hits one member after another lasts until the last one is back.
+    """Return the time spans of the phase ``during``, as ``stay`` objectives define it.
 
-    A wait in which nothing is held is no hold; it counts only where the run never held anything. A hold goes on while another
-    fault is injected or undone.
-    ``without_stalls``: each phase begins as early as it may have, had the runner not been stalled.
+    The injection of a rolling fault lasts until its last member is back. A wait without an active fault counts as a hold only
+    if the run never held a fault. A hold continues while another fault is injected or reverted. With ``without_stalls``, each
+    phase begins as early as it might have without runner stalls.
     """
     phases = _without_stalls(record, during) if without_stalls else phase_spans(record)
     spans = tuple(span for span in phases if span.phase == during and span.end > span.start)
@@ -29,7 +32,7 @@ def spans_of(record: Record, during: PhaseName | None, *, without_stalls: bool =
 
 
 def idle_waits(record: Record) -> tuple[PhaseSpan, ...]:
-    """The parts of waits that belong to no phase, because no fault was held."""
+    """Return the parts of waits that belong to no phase, because no fault was active."""
     covered = _joined([*spans_of(record, "hold"), *spans_of(record, "inject")])
     waits = [span for span in phase_spans(record) if span.phase == "hold"]
     if not waits:
@@ -39,6 +42,7 @@ def idle_waits(record: Record) -> tuple[PhaseSpan, ...]:
 
 
 def _holding(record: Record, phases: Sequence[PhaseSpan]) -> tuple[PhaseSpan, ...]:
+    """Return the time in which a fault was held: during waits, or while another fault was injected or reverted."""
     waits = [span for span in phases if span.phase == "hold"]
     held = _joined([*_held(record), *_turns(record)])
     acting = [replace(span, phase="hold") for span in phases if _overlaps_faults(record, span)]
@@ -46,9 +50,10 @@ def _holding(record: Record, phases: Sequence[PhaseSpan]) -> tuple[PhaseSpan, ..
 
 
 def _without_stalls(record: Record, during: PhaseName | None) -> list[PhaseSpan]:
-    """An injection or an undo ends when the runner sees it acknowledged, so a stall moves the start of the next phase.
+    """Return the phases with their boundaries moved to where they might have been without runner stalls.
 
-    A stall that is too short to be recorded can explain an action that took no longer than that.
+    An injection or revert ends when the runner sees its acknowledgement, so a stall delays the next phase. A stall that is too
+    short to be recorded can explain an action that took no longer than that.
     """
     stalls = [(event.since - ev.STALL_CHECK_NS, entry.t) for entry, event in record.of(ev.RunnerStalled)]
     phases = list(phase_spans(record))
@@ -63,6 +68,7 @@ def _without_stalls(record: Record, during: PhaseName | None) -> list[PhaseSpan]
 
 
 def _joined(spans: Iterable[PhaseSpan]) -> tuple[PhaseSpan, ...]:
+    """Merge spans that overlap or touch, and return them sorted."""
     joined: list[PhaseSpan] = []
     for span in sorted(spans, key=lambda one: one.start):
         if joined and span.start <= joined[-1].end:
@@ -73,7 +79,7 @@ def _joined(spans: Iterable[PhaseSpan]) -> tuple[PhaseSpan, ...]:
 
 
 def _within(spans: Sequence[PhaseSpan], others: Sequence[PhaseSpan]) -> Iterator[PhaseSpan]:
-    """The parts of spans that lie in others too."""
+    """Yield the parts of ``spans`` that also lie within ``others``."""
     for span in spans:
         for other in others:
             start, end = max(span.start, other.start), min(span.end, other.end)
@@ -82,7 +88,7 @@ def _within(spans: Sequence[PhaseSpan], others: Sequence[PhaseSpan]) -> Iterator
 
 
 def _held(record: Record) -> Iterator[PhaseSpan]:
-    """Each fault from its intent until its undo began; one that was never undone, until the record ends."""
+    """Yield each fault's span from its intent to the start of its revert, or to the end of the record."""
     last = record.entries[-1].t if record.entries else 0
     for window in struck(record):
         end = last if window.revert_intended is None else window.revert_intended
@@ -90,20 +96,20 @@ def _held(record: Record) -> Iterator[PhaseSpan]:
 
 
 def _overlaps_faults(record: Record, span: PhaseSpan) -> bool:
-    """Whether a phase injects or undoes one fault while another one is there."""
+    """Return whether a phase injects or reverts one fault while another fault is active."""
     there = (one for one in struck(record) if one.intended < span.end and (one.reverted is None or one.reverted > span.start))
     return span.phase in {"inject", "revert"} and sum(1 for _ in there) > 1
 
 
 def _in_force(record: Record) -> Iterator[PhaseSpan]:
-    """Each fault that lasts, from the end of its injection until its undo began."""
+    """Yield each lasting fault's span from the end of its injection to the start of its revert."""
     for window in struck(record):
         if not window.restarts and window.injected is not None and window.revert_intended is not None:
             yield PhaseSpan(phase="hold", start=window.injected, end=window.revert_intended, seq=window.seqs[0])
 
 
 def _turns(record: Record) -> Iterator[PhaseSpan]:
-    """Each fault that hits its targets in turn, from the first intent until the last one is back, pauses included."""
+    """Yield each rolling fault's span from its first intent until its last target is back, including pauses."""
     several: dict[str, list[FaultWindow]] = {}
     for window in struck(record):
         if window.fault in CATALOGUE and CATALOGUE[window.fault].in_turn:

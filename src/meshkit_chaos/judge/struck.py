@@ -1,4 +1,4 @@
-"""When faults struck, as objectives count from it; of a control run, when they would have. Takes a record, gives windows."""
+"""The injection windows that objectives count from, including those that a control run left out."""
 
 from __future__ import annotations
 
@@ -10,13 +10,14 @@ from meshkit_chaos.plan.model import LeftOutNode
 
 
 def struck(record: Record) -> tuple[FaultWindow, ...]:
-    """Every injection that was intended, or left out, in its order."""
+    """Return a run's injections in order or, for a control run, the injections that it would have made."""
     if record.started is None or not record.started.control:
         return fault_windows(record)
     return record.once("left out", lambda: tuple(_left_out(record).values()))
 
 
 def _left_out(record: Record) -> dict[str, FaultWindow]:
+    """Build a fault window for each injection that a control run left out, by plan node."""
     nodes = {node.id: node for node in record.started.plan.nodes} if record.started else {}
     windows: dict[str, FaultWindow] = {}
     for entry, event in record.of(ev.HoldDone):
@@ -32,6 +33,7 @@ def _left_out(record: Record) -> dict[str, FaultWindow]:
 
 
 def _opened(node: LeftOutNode, t: int, seq: int) -> FaultWindow:
+    """Build the fault window of an injection that a control run left out at time ``t``."""
     return FaultWindow(
         node=node.injection, fault=node.fault, members=(), undo=(), deadline=0, intended=t, injected=t, acted=t, seqs=(seq,)
     )

@@ -1,7 +1,7 @@
-"""In what state a run left its environment: clean, dirty, untouched or unknown, with the reason.
+"""Determines the state in which a run left its environment: clean, dirty, untouched or unknown.
 
-Takes a record. Dirty is whatever is not known to be undone after something was touched; clean needs a fingerprint that was
-compared, or, for an environment that the run deployed, a teardown that left nothing.
+The environment is dirty if a change is not known to be undone. To be clean, it needs a matching fingerprint or, if the run
+deployed it, a complete teardown.
 """
 
 from __future__ import annotations
@@ -18,11 +18,11 @@ TORN_DOWN: Final = (
     "the environment has since been torn down, so nothing is running; but its rollback failed, which would matter in a "
     "persistent environment"
 )
-"""What is said of an environment that was left dirty, where nobody need recover it."""
+"""The hint for an environment that was left dirty, but needs no recovery because it was torn down."""
 
 
 def environment_of(record: Record) -> tuple[EnvironmentName, str, tuple[int, ...]]:
-    """The environment's state, why, and the entries that say so."""
+    """Return the state in which a run left its environment, the reason, and the journal entries that show it."""
     if record.first(ev.DeployIntended) is None and not fault_windows(record):
         if _watched_to_the_end(record):
             return "clean", "no fault was injected", ()
@@ -40,13 +40,13 @@ def environment_of(record: Record) -> tuple[EnvironmentName, str, tuple[int, ...
 
 
 def _watched_to_the_end(record: Record) -> bool:
-    """Whether a run did all that it was to do, and that was nothing: whoever asks for a clean environment has one."""
+    """Return whether a run that planned no faults completed, which leaves its environment clean."""
     last = record.last(ev.RunFinished)
     return record.started is not None and record.started.plan.quiet and last is not None and last[1].outcome == "completed"
 
 
 def judge_environment(record: Record) -> Finding:
-    """The state as a finding: anything but clean or untouched is at best inconclusive."""
+    """Return the environment's final state as a finding. Any state but clean or untouched is inconclusive."""
     state, reason, evidence = environment_of(record)
     verdict: VerdictName = "pass" if state in ("clean", "untouched") else "inconclusive"
     words = {"unknown": "the environment was left in an unknown state", "dirty": "the environment was left dirty"}
@@ -61,12 +61,14 @@ def judge_environment(record: Record) -> Finding:
 
 
 def _hint(record: Record) -> str:
+    """Return the advice for a dirty environment: to run ``recover``, unless it was torn down."""
     if left_nothing(record):
         return TORN_DOWN
     return "run `meshkit-chaos recover`"
 
 
 def _left_broken(record: Record) -> Iterator[tuple[str, tuple[int, ...]]]:
+    """Yield each reason why the environment is dirty, with the journal entries that show it."""
     torn_down = left_nothing(record)
     verified = record.last(ev.EnvironmentVerified)
     if verified is not None and not verified[1].clean:
@@ -75,7 +77,7 @@ def _left_broken(record: Record) -> Iterator[tuple[str, tuple[int, ...]]]:
     for window in fault_windows(record):
         held_since = verified is not None and verified[1].clean and verified[0].seq > max(window.seqs)
         if held_since:
-            continue  # whatever the revert said, the fingerprint holds
+            continue  # the fingerprint matches, whatever the revert reported
         if failed := _revert_failed(record, window):
             yield f"the revert of {window.node} failed: {window.revert_failed}", (failed,)
         elif window.outstanding and not torn_down:
@@ -89,7 +91,7 @@ def _left_broken(record: Record) -> Iterator[tuple[str, tuple[int, ...]]]:
 
 
 def left_nothing(record: Record) -> tuple[int, ...]:
-    """Where the journal says that nothing is left of an environment that the run deployed; empty where it does not."""
+    """Return the sequence number of the entry that shows a complete teardown, or an empty tuple if there is none."""
     deployed, teardown = record.last(ev.DeployIntended), record.last(ev.TeardownDone)
     if deployed is None or teardown is None or teardown[1].left or teardown[0].seq < deployed[0].seq:
         return ()
@@ -97,7 +99,7 @@ def left_nothing(record: Record) -> tuple[int, ...]:
 
 
 def _revert_failed(record: Record, window: FaultWindow) -> int:
-    """The entry in which the last attempt to revert failed; 0 where the last one succeeded or none was made."""
+    """Return the sequence number of a fault's last revert attempt if it failed, or else 0."""
     failed = 0
     for entry in record.entries:
         match entry.event:

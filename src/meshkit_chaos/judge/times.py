@@ -1,7 +1,7 @@
-"""``converge`` and ``recover`` objectives: the estimator's interval against the limit, as one finding with a plain sentence.
+"""Evaluates ``converge`` and ``recover`` objectives by comparing the estimated recovery time with the limit.
 
-Takes a record, an objective and its indicator. ``hi`` within the limit passes, ``lo`` over it fails, everything else is
-inconclusive: a limit inside the interval, an indicator that never saw the fault, missing rounds, an act that never came.
+An upper bound within the limit passes, and a lower bound over it fails. Everything else is inconclusive: a limit inside the
+interval, an indicator that never saw the fault, missing rounds, or a missing injection or revert.
 """
 
 from __future__ import annotations
@@ -28,13 +28,13 @@ from meshkit_chaos.judge.windows import LaterActs, interrupted, measure
 from meshkit_chaos.slo import Indicator, Objective
 
 _DURATION: Final = re.compile(r"[\d.]+m?s\b")
-"""Reasons that differ only in a duration are one reason."""
+"""Matches durations, so that reasons that differ only in a duration are listed once."""
 
 HOLD_LONGER: Final = "hold the fault longer to see whether the system recovers by itself"
 
 
 def judge_time(record: Record, objective: Objective, indicator: Indicator, objectives: Sequence[Objective] = ()) -> Finding:
-    """Judge one ``converge`` or ``recover`` objective; the worst of all acts that are left to it decides."""
+    """Evaluate one ``converge`` or ``recover`` objective. The worst result over its injections or reverts counts."""
     if objective.within is None:
         return finding(objective, "inconclusive", f"objective {objective.id} has no limit", hint="add `within` to it")
     acts = acts_of(record, objective, objectives)
@@ -48,12 +48,13 @@ def judge_time(record: Record, objective: Objective, indicator: Indicator, objec
 def _judge_acts(
     record: Record, objective: Objective, indicator: Indicator, acts: Sequence[Act | str], objectives: Sequence[Objective]
 ) -> Finding:
+    """Evaluate an objective from each injection or revert that it counts from, and return the worst finding."""
     skipped = [act for act in acts if not isinstance(act, str) and _interrupted(record, objective, indicator, act)]
     acts = tuple(act for act in acts if act not in skipped)
     found = [_judge_from(record, objective, indicator, act=act, objectives=objectives) for act in acts]
     if len(found) == 1 or all(one.measured is None for one in found):
         return _with_skipped(found[0], skipped)
-    optional = structs.replace(objective, disturbance="optional")  # another act was seen: the indicator is not blind
+    optional = structs.replace(objective, disturbance="optional")  # the indicator saw another fault, so it works
     found = [
         one if one.measured is not None else _judge_from(record, optional, indicator, act=act, objectives=objectives)
         for one, act in zip(found, acts, strict=True)
@@ -65,9 +66,9 @@ def _judge_acts(
 
 
 def _interrupted(record: Record, objective: Objective, indicator: Indicator, act: Act) -> bool:
-    """A fault that comes again before its limit, such as a flapping link, gave the system no time to recover.
+    """Return whether the fault was repeated within the limit, as with a flapping link, leaving no time to recover.
 
-    That is no excuse if the plan left enough time, and a slow injection, such as a member that drains, used it up.
+    That is no excuse if the plan left enough time and a slow injection, such as a draining member, used it up.
     """
     if act.repetition is None or act.restart:
         return False
@@ -77,6 +78,7 @@ def _interrupted(record: Record, objective: Objective, indicator: Indicator, act
 
 
 def _with_skipped(found: Finding, skipped: Sequence[Act]) -> Finding:
+    """Add a note to a finding that names the injections that were repeated before the indicator had recovered."""
     if not skipped:
         return found
     nodes = listed(act.node for act in skipped)
@@ -90,7 +92,7 @@ def _with_hint(found: Finding, hint: str) -> Finding:
 
 
 def _length(found: Finding) -> float:
-    """How long it took at most; what has no end is the longest."""
+    """Return the upper bound of a finding's recovery time for sorting: infinity if unbounded, and -1 if unmeasured."""
     if found.measured is None:
         return -1
     return math.inf if found.measured.hi is None else found.measured.hi
@@ -99,7 +101,10 @@ def _length(found: Finding) -> float:
 def _judge_from(
     record: Record, objective: Objective, indicator: Indicator, *, act: Act | str, objectives: Sequence[Objective]
 ) -> Finding:
-    """Judge the window that belongs to one act."""
+    """Evaluate an objective's recovery time from one injection or revert.
+
+    If ``origin`` is a string, it explains why there is none, and the finding is inconclusive.
+    """
     if isinstance(act, str):
         return finding(objective, "inconclusive", f"the recovery time of {objective.indicator} cannot be measured: {act}")
     points = observed(record, indicator)
@@ -134,7 +139,10 @@ def _judge_from(
 
 
 def _with_readiness(passed: Finding, act: Act, question: Question, instants: Sequence[Instant], later: LaterActs) -> Finding:
-    """A query does not count a member that is still starting, so a good stretch before it is ready may be no recovery."""
+    """Make a pass inconclusive if the indicator was good only while the restarted member was still starting.
+
+    A query does not count a member that is not ready. If the member became ready only after the limit, add a note.
+    """
     starting = act.ready - act.acknowledged
     if question.flaps_allowed and starting > question.every:
         onset = max(question.onset_within, starting + 2 * question.every)
@@ -162,7 +170,7 @@ def finding(
     evidence: tuple[int, ...] = (),
     measured: Measurement | None = None,
 ) -> Finding:
-    """A finding about an objective."""
+    """Build a finding about an objective."""
     return Finding(
         about="objective",
         id=objective.id,
@@ -179,6 +187,7 @@ def finding(
 def _not_seen(
     record: Record, objective: Objective, indicator: Indicator, *, act: Act, answer: NotSeen, points: tuple[IndicatorPoint, ...]
 ) -> Finding:
+    """Build the inconclusive finding for an indicator that never showed the fault."""
     if not answer.instants:
         sentence = f"{indicator.name} has no samples after {act.name}"
     else:
@@ -205,6 +214,7 @@ def _measured(
     points: tuple[IndicatorPoint, ...],
     relapsed: bool,
 ) -> Finding:
+    """Build the finding for a measured recovery time. ``relapsed``: the indicator turned bad after its window ended."""
     measurement = answer.measurement
     verdict = against_limit(measurement)
     sentence = _sentence(objective, act, answer, verdict)
@@ -216,7 +226,10 @@ def _measured(
 
 
 def against_limit(measurement: Measurement) -> VerdictName:
-    """``hi`` within the limit passes, ``lo`` over it fails; an interval around the limit or without an end decides nothing."""
+    """Compare a measured time with its limit: ``pass`` if certainly within it, ``fail`` if certainly over it.
+
+    An interval that contains the limit, or has no upper bound and starts within it, is inconclusive.
+    """
     if measurement.lo > measurement.limit:
         return "fail"
     if measurement.hi is not None and measurement.hi <= measurement.limit:
@@ -225,6 +238,7 @@ def against_limit(measurement: Measurement) -> VerdictName:
 
 
 def _sentence(objective: Objective, act: Act, answer: MeasuredInterval, verdict: VerdictName) -> str:
+    """Return the sentence that reports a measured recovery time and its limit."""
     measurement = answer.measurement
     name, limit = objective.indicator, f"limit {say(measurement.limit)}"
     if measurement.hi is None:
@@ -243,6 +257,7 @@ def _sentence(objective: Objective, act: Act, answer: MeasuredInterval, verdict:
 
 
 def _censored_sentence(name: str, act: Act, answer: MeasuredInterval, limit: str) -> str:
+    """Return the sentence that reports a recovery time without an upper bound, and why it has none."""
     measurement = answer.measurement
     more = f"more than {at_least(measurement.lo)}"
     match answer.censored:
@@ -265,7 +280,10 @@ def _censored_sentence(name: str, act: Act, answer: MeasuredInterval, limit: str
 
 
 def _healed_by_undo(record: Record, act: Act, measurement: Measurement, instants: Sequence[Instant]) -> str:
-    """That it was still bad when the undo of a held fault began: then nobody knows whether the mesh heals itself."""
+    """Return a note if the indicator was still bad when the fault's revert began, or else an empty string.
+
+    In that case, it is unknown whether the system recovers by itself.
+    """
     window = next((one for one in struck(record) if one.node == act.name), None)
     undo = window.revert_intended if window is not None else None
     if window is None or undo is None or measurement.recovered is None or measurement.recovered[1] <= undo:
@@ -278,9 +296,10 @@ def _healed_by_undo(record: Record, act: Act, measurement: Measurement, instants
 
 
 def _first_recovery(first: MeasuredInterval | NotSeen, last: Measurement) -> str:
-    """When it was good again before it went bad once more: whoever saw it work would not believe the last recovery alone.
+    """Return a note on when the indicator first recovered before it flapped, or an empty string.
 
-    What stayed bad in the end is nothing to allow.
+    A user who saw that recovery would doubt the final time alone. ``flaps: allowed`` is not suggested if it stayed bad in the
+    end.
     """
     if isinstance(first, NotSeen) or first.measurement.hi is None or first.measurement.hi > last.lo:
         return ""
@@ -296,7 +315,7 @@ def _flaps_told(measurement: Measurement, objective: Objective) -> str:
 
 
 def _undecided(answer: MeasuredInterval, question: Question, points: tuple[IndicatorPoint, ...]) -> str:
-    """What would have decided it."""
+    """Return a hint on why a recovery time is inconclusive, and what would decide it."""
     measurement = answer.measurement
     if answer.late_onset:
         return (
@@ -328,6 +347,6 @@ def _undecided(answer: MeasuredInterval, question: Question, points: tuple[Indic
 
 
 def unknown_reasons(points: tuple[IndicatorPoint, ...], window: tuple[int, int]) -> str:
-    """The distinct reasons why points in a window are unknown, the first few of them."""
+    """List the first few distinct reasons why points in a time window are unknown."""
     inside = [point for point in points if point.state == "unknown" and point.end >= window[0] and point.start <= window[1]]
     return listed({_DURATION.sub("", point.reason): point.reason for point in inside}.values())

@@ -1,8 +1,7 @@
-"""Verdicts, findings and measurements, and the algebra that joins them.
+"""The data types for verdicts, findings and measurements, and the rule that combines verdicts.
 
-Within one run ``invalid > fail > inconclusive > pass`` (and ``not-run`` above all: nothing else can be said of it). Adding a
-finding
-never improves a verdict; none at all is inconclusive.
+Within one run, the order is ``not-run > invalid > fail > inconclusive > pass``. Adding a finding never improves a verdict, and
+a run without findings is inconclusive.
 """
 
 from __future__ import annotations
@@ -22,7 +21,7 @@ _RANK: Final[dict[VerdictName, int]] = {"pass": 0, "inconclusive": 1, "fail": 2,
 
 
 def worst(verdicts: Iterable[VerdictName]) -> VerdictName:
-    """The worst of a run's findings; inconclusive where there are none."""
+    """Return the worst of the verdicts, or ``inconclusive`` if there are none."""
     return max(verdicts, key=_RANK.__getitem__, default="inconclusive")
 
 

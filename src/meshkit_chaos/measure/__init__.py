@@ -1,4 +1,7 @@
-"""Samples of a running mesh: scrapes and probes, in rounds on a fixed schedule. What is not seen is unknown, never good."""
+"""Metric collection from the system under test: scrapes and probes, taken in rounds on a fixed schedule.
+
+Anything that was not observed counts as unknown, never as good.
+"""
 
 from meshkit_chaos.measure.exposition import Parsed, Wanted, parse
 from meshkit_chaos.measure.fetch import scrape_client

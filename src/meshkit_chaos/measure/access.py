@@ -1,8 +1,7 @@
-"""How a metric server is reached: secrets from where they are, certificates, headers, one client.
+"""Authenticated HTTP clients for metrics servers: secrets, certificates and headers.
 
-Takes the recorded ``Access`` and the folder that its files are relative to; gives a client. Secrets live only in here: they are
-in the client's headers and in nothing that is written, and ``redacted`` takes them out of whatever a server says. Raises
-``CannotRun`` where a secret or a certificate cannot be read.
+Secrets appear only in the client's headers and are never written out. ``SourceSecrets.redact`` removes them from server
+responses. Raises ``CannotRun`` if a secret or a certificate cannot be read.
 """
 
 from __future__ import annotations
@@ -25,11 +24,11 @@ from meshkit_chaos.text_files import single_value
 
 _CONNECTIONS: Final = 10
 _SHORTEST_SECRET: Final = 4
-"""A shorter one is not looked for in texts: it would be found in every other word."""
+"""The minimum length of a secret that is redacted. A shorter one would match parts of ordinary words."""
 
 
 class SourceSecrets:
-    """Reads secrets, and remembers them to take them out of texts."""
+    """A reader of secrets that remembers their values so that it can redact them from text."""
 
     def __init__(self, *, folder: Path, variables: Mapping[str, str] | None = None) -> None:
         self._folder = folder
@@ -37,7 +36,10 @@ class SourceSecrets:
         self._known: set[str] = set()
 
     def read(self, reference: SecretRef, *, what: str) -> str:
-        """The value. Raises CannotRun where it is not there, is empty, or cannot stand in a header."""
+        """Return the value of a secret. ``purpose`` names the secret in error messages.
+
+        Raises CannotRun if the secret is missing, is empty or contains characters that are invalid in a header.
+        """
         value = self._value(reference, what)
         if not value or any(ord(character) < 32 or ord(character) == 127 for character in value):
             raise CannotRun(
@@ -48,11 +50,12 @@ class SourceSecrets:
         return value
 
     def keep(self, value: str) -> None:
-        """Take this out of texts too."""
+        """Add a value to the secrets that ``redact`` removes."""
         if len(value) >= _SHORTEST_SECRET:
             self._known.add(value)
 
     def _value(self, reference: SecretRef, what: str) -> str:
+        """Read a secret from its environment variable or file. Raises CannotRun if that fails."""
         if reference.env:
             if reference.env not in self._variables:
                 raise CannotRun(f"{what}: the environment variable {reference.env} is not set", hint="set it for this command")
@@ -64,6 +67,7 @@ class SourceSecrets:
             raise CannotRun(f"{what}: the file {path} cannot be read: {_said(error)}") from error
 
     def redacted(self, text: str) -> str:
+        """Return the text with every known secret replaced by ``[secret]``."""
         for value in sorted(self._known, key=len, reverse=True):
             text = text.replace(value, "[secret]")
         return text
@@ -71,7 +75,7 @@ class SourceSecrets:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Door:
-    """A client for one server, and the secrets that it uses."""
+    """An authenticated HTTP client for one metrics server, with its URL, secrets and request timeout."""
 
     url: str
     client: httpx2.AsyncClient
@@ -80,7 +84,11 @@ class Door:
 
 
 def open_door(access: Access, *, secrets: SourceSecrets, folder: Path, variables: Mapping[str, str], tenant: str = "") -> Door:
-    """``variables``: values for ``${var.NAME}`` in the address. Redirects are not followed: credentials would go along."""
+    """Create an HTTP client with the credentials and TLS settings of a metrics server.
+
+    ``variables`` holds the values for ``${var.NAME}`` in the URL, and file paths are relative to ``folder``. The client does
+    not follow redirects, because they would leak the credentials.
+    """
     headers = {name: secrets.read(found, what=f"the header {name}") for name, found in access.headers.items()}
     if tenant:
         headers["X-Scope-OrgID"] = tenant
@@ -101,7 +109,7 @@ def open_door(access: Access, *, secrets: SourceSecrets, folder: Path, variables
 
 
 def _address(url: str, variables: Mapping[str, str]) -> str:
-    """The address with its variables filled; what they put in may not hold credentials either."""
+    """Substitute ``${var.NAME}`` in a URL. Raises CannotRun unless the result is an HTTP(S) URL without credentials."""
     filled = re.sub(r"\$\{var\.([^{}]+)\}", lambda found: variables.get(found[1], found[0]), url).rstrip("/")
     parsed = httpx2.URL(filled)
     if parsed.userinfo or parsed.scheme not in {"http", "https"} or not parsed.host:

@@ -1,8 +1,7 @@
-"""Fault windows as annotations in Grafana: opened when a fault is injected, closed when it was undone.
+"""Grafana annotations that mark each fault from its injection to its revert.
 
-Takes the journal's entries as they are written, and a way to connect; posts marks in the background. A mark becomes a region
-only once its fault is undone, so a crash leaves an open one. What Grafana does with them changes nothing in a run: a mark that
-cannot be written is noted, once for each cause.
+Annotations are derived from journal entries and posted in the background. An annotation gets its end time only when the fault
+is reverted, so a crash leaves it open. Grafana cannot affect a run: a failed write is only reported, once for each cause.
 """
 
 from __future__ import annotations
@@ -30,6 +29,8 @@ Connect = Callable[[], AbstractAsyncContextManager[Exchange]]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Open:
+    """A queued request to create the annotation of a fault step. ``at`` is Unix time in ms."""
+
     node: str
     at: int
     text: str
@@ -38,13 +39,15 @@ class _Open:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Close:
+    """A queued request to set the end time of a fault step's annotation. ``at`` is Unix time in ms."""
+
     node: str
     at: int
     text: str = ""
 
 
 class Annotator:
-    """``read`` is a reader of the journal; ``run`` does the writing."""
+    """A background writer of Grafana annotations for faults. ``on_entry`` queues them, and ``run`` posts them."""
 
     def __init__(self, connect: Connect) -> None:
         self._connect = connect
@@ -56,7 +59,7 @@ class Annotator:
         self._noted: set[str] = set()
 
     def read(self, entry: ev.Entry) -> None:
-        """Take notice of one entry; never waits."""
+        """Queue the annotation update that a journal entry calls for, if any. Never blocks."""
         event = entry.event
         if isinstance(event, ev.RunStarted):
             self._wall = event.wall_ns - entry.t
@@ -68,6 +71,7 @@ class Annotator:
                 self._marks.put_nowait(mark)
 
     def _mark(self, event: ev.AnyEvent | ev.Unknown, at: int) -> _Open | _Close | None:
+        """Return the annotation update for a journal event, or None if the event neither starts nor ends a fault."""
         match event:
             case ev.FaultIntended():
                 text = f"{event.fault} on {', '.join(event.members)} ({event.node})"
@@ -80,15 +84,15 @@ class Annotator:
                 return None
 
     def tell(self, note: Callable[[str], object]) -> None:
-        """Say where what goes wrong is noted."""
+        """Set the callback that receives a message when an annotation cannot be written."""
         self._note = note
 
     def stop(self) -> None:
-        """Write what is waiting, then return from ``run``."""
+        """Make ``run`` return once the queued annotations are written."""
         self._marks.put_nowait(None)
 
     async def run(self) -> None:
-        """Write marks in the order in which they came, until stopped or cancelled."""
+        """Post the queued annotations in order, until stopped or cancelled."""
         try:
             async with self._connect() as exchange:
                 while (mark := await self._marks.get()) is not None:
@@ -97,6 +101,7 @@ class Annotator:
             self._note(f"no annotation is written: {error.message}")
 
     async def _write(self, exchange: Exchange, mark: _Open | _Close) -> None:
+        """Post one annotation update, retry temporary failures, and report the failure if it persists."""
         for attempt in range(_TRIES):
             failed = await (self._open(exchange, mark) if isinstance(mark, _Open) else self._close(exchange, mark))
             if failed is None:
@@ -108,6 +113,7 @@ class Annotator:
             await asyncio.sleep(wait)
 
     async def _open(self, exchange: Exchange, mark: _Open) -> NoAnswer | None:
+        """Create an annotation in Grafana and remember its id. Return the failure, if any."""
         document = {"time": mark.at, "tags": list(mark.tags), "text": mark.text}
         answer = await exchange.ask("POST", "/api/annotations", document=document)
         if isinstance(answer, NoAnswer):
@@ -119,6 +125,7 @@ class Annotator:
         return None
 
     async def _close(self, exchange: Exchange, mark: _Close) -> NoAnswer | None:
+        """Set the end time of a previously created annotation. Return the failure, if any."""
         opened = self._ids.pop(mark.node, None)
         if opened is None:
             return None
@@ -131,6 +138,7 @@ class Annotator:
         return None
 
     def _complain(self, mark: _Open | _Close, cause: str) -> None:
+        """Report that an annotation could not be written, once for each cause."""
         doing = "opened" if isinstance(mark, _Open) else "closed"
         text = f"the annotation of {mark.node} was not {doing}: {cause}"
         if cause not in self._noted:

@@ -1,10 +1,12 @@
-"""Raw samples that another server scraped → rounds: what is known of all members after each scrape. Pure.
+"""Assembly of rounds from the raw samples that an external server, such as Prometheus, has scraped.
 
-Takes raw series as they become visible (again and again the same ones) and how far the source can be seen; gives every scrape
-once, when the lag is over. A server scrapes each member at a phase of its own. So a round is made whenever some were scraped
-anew: it has the newest values of all, and reaches back to the oldest of them. No sample is passed over, however often the
-server scrapes, and a change is known to the two scrapes of the member that it happened to. Scrapes in the same eighth of an
-interval make one round. Samples that come too late make the next one doubtful: the lag is longer than was said.
+The input is raw series, possibly fetched repeatedly, and the time up to which the server was read. Each scrape is emitted once,
+after the configured lag has passed.
+
+A server scrapes each member at a different offset, so a round is created whenever some members have a new scrape. The round
+holds the newest values of all members, and starts at the oldest of them. No sample is skipped, however often the server
+scrapes, and a change is located between two scrapes of the affected member. Scrapes in the same eighth of an interval share one
+round. Samples that arrive too late make the next round unreliable, because the real lag exceeds the configured one.
 """
 
 from __future__ import annotations
@@ -32,14 +34,14 @@ from meshkit_chaos.promql.series import Labels, is_rule
 
 _PARTS: Final = 8
 _STRETCH: Final = 100 * _PARTS
-"""So many parts of intervals are looked at together."""
+"""The number of time slots that are processed together."""
 _UNSEEN: Final = "the metrics source has no sample of it in this interval"
 _WITHOUT_UP: Final = "it was not scraped in this interval (there is no `up` series)"
 _DOWN: Final = "its scrape failed (up is not 1)"
 _SILENT: Final = 1.5
-"""So many intervals without any scrape make a round of their own, in which nobody was seen."""
+"""The number of intervals without any scrape after which an empty round is emitted."""
 _PATIENCE: Final = 2
-"""So many intervals every member has to be scraped for the first time."""
+"""The number of intervals to wait for the first scrape of every member."""
 _ENDED: Final = attrgetter("ended")
 _ODD_SPACING: Final = 1.5
 _FEWEST_SPACINGS: Final = 4
@@ -48,10 +50,11 @@ Rounds = Iterator[tuple[Round, dict[str, Timed]]]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Schedule:
-    """``every`` and ``lag`` in ns; ``members``: the label's value → the member.
+    """How an external server scrapes the members: its interval (``every``) and ``lag`` in ns, and its labels.
 
-    ``selected``: the document says which series are the mesh's. ``past``: how far before the first round samples matter.
-    ``optional``: clients and dependencies without metrics. They count only if the server scrapes them all the same.
+    ``members`` maps values of ``member_label`` to member names. ``selected`` is true if the environment file selects which
+    series belong to the system under test. ``past`` is how far before the first round samples are needed, in ns. ``optional``
+    names clients and dependencies without metrics, which count only if the server scrapes them anyway.
     """
 
     every: int
@@ -65,14 +68,17 @@ class Schedule:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ClockMap:
-    """How the source's instants become ours. ``offset`` is its time minus ours, ``error`` how wrong that may be; in ns."""
+    """The conversion from the server's clock to the local one.
+
+    ``offset`` is the server's time minus the local time, and ``error`` is its uncertainty. Both are in ns.
+    """
 
     offset: int
     error: int
 
 
 class _Event(Struct, frozen=True, gc=False):
-    """A row, and whose it is. ``scrapes``: the targets whose scrape it is."""
+    """A row of samples, the member that it belongs to, and the targets whose scrapes it reports."""
 
     member: str
     row: Row
@@ -81,16 +87,22 @@ class _Event(Struct, frozen=True, gc=False):
 
 @dataclass(slots=True)
 class _Exported:
-    """What a member exports, by target. ``coming``: rows behind its last scrape, which are of the next one."""
+    """The series that one member currently exports, by scrape target.
+
+    ``pending`` holds the rows received since the member's last scrape, which belong to the next scrape.
+    """
 
     by_target: dict[ScrapeTarget, tuple[Header, ...]] = field(default_factory=dict)
     coming: list[Row] = field(default_factory=list)
     headers: tuple[Header, ...] = ()
     usual: ScrapeColumns | None = None
-    """Of the last scrape, if that was a single row and nothing has come since: another like it changes nothing."""
+    """The columns of the last scrape, if it was a single row and nothing has arrived since.
+
+    Another row with the same columns changes nothing.
+    """
 
     def take(self, row: Row, scrapes: ScrapeColumns) -> int:
-        """Gives the oldest instant in the scrape that the row is a part of."""
+        """Record a row, and return the oldest timestamp in the scrape that the row belongs to."""
         if scrapes is self.usual:
             return row.time
         self.coming.append(row)
@@ -103,7 +115,7 @@ class _Exported:
         return first.time
 
     def scraped(self, targets: Iterable[ScrapeTarget]) -> None:
-        """What has come is what these targets have now."""
+        """Make the pending rows the current series of these targets."""
         headers = tuple(dict.fromkeys(row.header for row in self.coming))
         self.by_target.update(dict.fromkeys(targets, headers))
         self.headers = tuple(dict.fromkeys(chain.from_iterable(self.by_target.values())))
@@ -118,22 +130,25 @@ class _Exported:
 
 
 def _just_before(tick: int) -> int:
-    """When what a round misses is marked as gone: it may have a sample at the very tick, which is of the next round."""
+    """Return the time at which series that are missing from a round are marked stale.
+
+    It precedes the tick, because a sample at the tick itself may belong to the next round.
+    """
     return tick - 1
 
 
 def _teller(known: OwnSeries) -> str:
-    """Whose scrapes tell that a series is still there: nobody's of a rule's, whichever member it is about."""
+    """Return the member whose scrapes show that a series still exists; ``SHARED`` for a rule's series."""
     return COMMON if is_rule(known.name) else known.member
 
 
 class Assembler:
-    """Its rounds are of scrapes at or after ``begin`` (the source's time)."""
+    """A builder of rounds from fetched raw series. It uses scrapes at or after ``begin``, in server time."""
 
     def __init__(self, schedule: Schedule, *, begin: int) -> None:
         self._schedule = schedule
         self._begin = self._border = self._newest = begin
-        self._answered = begin  # a slow scrape's value may be newer than those of scrapes that began after it
+        self._answered = begin  # a slow scrape can be newer than later ones
         self._headers = Headers()
         members = tuple(schedule.members.values())
         self._shelves = {member: RowBuffer(self._headers, kept=schedule.every) for member in (*members, COMMON)}
@@ -144,7 +159,7 @@ class Assembler:
         self._known = False
         self._began = False
         self._late = 0
-        # How the members stood in the last round, and until when that holds for one that is not scraped anew.
+        # Each member's status in the last round, and how long it stays valid without a new scrape.
         self._since: dict[str, int] = {}
         self._failed: dict[str, str] = {}
         self._holds_until = dict.fromkeys(members, NEVER)
@@ -153,17 +168,17 @@ class Assembler:
 
     @property
     def wanted_from(self) -> int:
-        """From when samples must be fetched: one interval back, so that late ones are seen."""
+        """The server time from which to fetch samples. It overlaps by one interval, to detect late samples."""
         if not self._began:
             return self._begin - max(2 * self._schedule.every, self._schedule.past)
         return self._border - self._schedule.every
 
     def next_due(self) -> int | None:
-        """Until when (its time) the source must be seen for the next rounds; None before members are known."""
+        """Return the server time up to which samples must be fetched for the next rounds; None before the first round."""
         return self._border + self._schedule.every + self._schedule.lag if self._began else None
 
     def take(self, series: Iterable[RawSeries]) -> None:
-        """Put what was fetched beside what is there; what is known changes nothing."""
+        """Buffer fetched series. Samples that are already buffered change nothing."""
         fetched = [(self._learnt(one.labels), one) for one in series if one.times]
         if newly_ours := self.belonging.learn_ours(known for known, _ in fetched):
             self._shelves[COMMON].without(newly_ours)
@@ -182,7 +197,7 @@ class Assembler:
             self._shelves[member].put(several)
 
     def _without_old(self, member: str, times: Sequence[int], rows: list[Row]) -> list[Row]:
-        """The rows after the border; those before it are known, or late, or of before we began."""
+        """Return the rows that are newer than the emitted rounds, and count the older ones that arrived late."""
         if not self._began:
             return rows
         over = bisect_left(times, self._border)
@@ -192,25 +207,29 @@ class Assembler:
         return rows[over:]
 
     def without_targets(self, fetched: Iterable[RawSeries]) -> tuple[tuple[str, str], ...]:
-        """Job and instance of what has series of members, where members have no target of their own."""
+        """Return the job and instance of targets that export members' series, if no member has a target of its own."""
         for one in fetched:
             self._learnt(one.labels)
         return self.targets.common_places
 
     def _learnt(self, labels: Labels) -> OwnSeries:
+        """Determine which member a series belongs to, and register it with the scrape targets if it is new."""
         known, is_new = self.belonging.learnt(labels)
         if is_new and _teller(known):
             self.targets.learn(known.name, known.labels)
         return known
 
     def due(self, seen: int, mapping: ClockMap, doubt: str = "") -> Rounds:
-        """Every scrape whose lag is over, if the source was seen until ``seen``. ``doubt``: why they tell nothing."""
+        """Yield a round for every scrape whose lag has passed, given samples up to server time ``fetched_until``.
+
+        A non-empty ``doubt`` is the reason why these rounds are unreliable.
+        """
         part = max(1, self._schedule.every // _PARTS)
         until = self._begin + (seen - self._schedule.lag - self._begin) // part * part
         if until <= self._border:
             return
         self._began = True
-        self._holds_until = dict.fromkeys(self._exported, NEVER)  # what was fetched meanwhile may have told of other targets
+        self._holds_until = dict.fromkeys(self._exported, NEVER)  # new targets may have been fetched
         while self._border < until:
             self._border = min(until, self._border + _STRETCH * part)
             rows = {member: shelf.take_until(self._border) for member, shelf in self._shelves.items()}
@@ -221,7 +240,7 @@ class Assembler:
         yield from self._silence(until, self._carried, mapping, doubt)
 
     def _regular(self, rows: Mapping[str, Sequence[Row]], part: int) -> dict[str, RegularScrapes]:
-        """By member, where all was well in the last round and goes on as it was; else empty."""
+        """Return each member's scrapes if all were punctual, successful and unchanged; otherwise an empty dict."""
         if rows[COMMON] or self._early or self._carried or self._late or self._failed or self._rules.there(self._newest):
             return {}
         found = {}
@@ -236,7 +255,7 @@ class Assembler:
         return found
 
     def _at_once(self, scrapes: Mapping[str, RegularScrapes], part: int, mapping: ClockMap, doubt: str) -> Rounds:
-        """The first round brings the samples of all."""
+        """Yield the rounds of regular scrapes by the fast path. The first round carries the samples of all rounds."""
         offset, error = mapping.offset, mapping.error
         self._newest = max(one.last.time for one in scrapes.values())
         samples = {}
@@ -251,6 +270,7 @@ class Assembler:
             samples = {}
 
     def _one_by_one(self, events: Sequence[_Event], part: int, mapping: ClockMap, doubt: str) -> Rounds:
+        """Yield the rounds of arbitrary rows by the general path, one group of scrapes at a time."""
         for group in self._groups(events, part):
             tick = group[-1].row.time
             if self._is_known(group, tick):
@@ -261,14 +281,17 @@ class Assembler:
                 self._early += group
 
     def _is_known(self, group: Sequence[_Event], tick: int) -> bool:
-        """Whether rounds may be made: every member was scraped once, or had the time for it."""
+        """Return whether rounds may be emitted: every member was scraped once, or the startup wait is over."""
         if not self._known and tick >= self._begin:
             scraped = {target for event in (*self._early, *group) for target in event.scrapes.targets}
             self._known = self.targets.complete_with(scraped) or tick >= self._begin + _PATIENCE * self._schedule.every
         return self._known
 
     def _silence(self, until: int, waiting: list[_Event], mapping: ClockMap, doubt: str) -> Rounds:
-        """Rounds in which nobody was scraped. Each takes from what waits what was before it, such as samples of rules."""
+        """Yield rounds for the intervals in which no member was scraped.
+
+        Each round consumes the ``waiting`` rows that precede it, such as samples of recording rules.
+        """
         self._known = self._known or until > self._begin + _PATIENCE * self._schedule.every
         if self._known:
             waiting[:0], self._early = self._early, []
@@ -279,15 +302,18 @@ class Assembler:
             yield self._round(before, tick, mapping, doubt)
 
     def _events(self, rows_by_member: Mapping[str, Sequence[Row]]) -> list[_Event]:
-        """What waits, in the order of its instants; what is said of several members comes behind what they say."""
+        """Merge all members' rows in time order. At equal times, shared rows follow the members' own rows."""
         found: list[_Event] = []
         for member, own in rows_by_member.items():
             for header, rows in groupby(own, attrgetter("header")):
                 found += map(_Event, repeat(member), rows, repeat(self.targets.of(header, member)))
-        return sorted(found, key=attrgetter("row.time"))  # stable, and the common shelf is the last
+        return sorted(found, key=attrgetter("row.time"))  # stable sort, so shared rows stay last
 
     def _groups(self, events: Iterable[_Event], part: int) -> Iterator[list[_Event]]:
-        """Each ends with a scrape, and holds none of a target's twice. What comes behind the last one waits for the next."""
+        """Split rows into one group per round, which ends with a scrape and has at most one scrape per target.
+
+        Rows after the last scrape are kept for the next call.
+        """
         group, self._carried = self._carried, []
         behind: list[_Event] = []
         scraped: set[ScrapeTarget] = set()
@@ -314,7 +340,7 @@ class Assembler:
         self._carried = [*group, *behind]
 
     def _take_in_common(self, event: _Event) -> None:
-        """Learn from a row of nobody's: a scrape in it is of all members without a target of their own."""
+        """Record a row that belongs to no member. A scrape in it applies to all members without their own target."""
         self._rules.take(event.row)
         if event.scrapes.targets:
             behind = [one for member, one in self._exported.items() if not self.targets.has_own(member)]
@@ -325,7 +351,7 @@ class Assembler:
             self._holds_until = dict.fromkeys(self._exported, NEVER)
 
     def _look_at(self, member: str, tick: int) -> int:
-        """Note how a member stands; gives the instant at which that was seen."""
+        """Update a member's scrape status at ``tick``, and return the time at which that status was observed."""
         standing = self.targets.standing(member, tick)
         if standing is None:
             if self.targets.is_expected(member):
@@ -344,7 +370,11 @@ class Assembler:
         return standing.at
 
     def _round(self, group: Sequence[_Event], tick: int, mapping: ClockMap, doubt: str) -> tuple[Round, dict[str, Timed]]:
-        """Only members that were scraped or are overdue are looked at: of a large mesh, a round has news of a few."""
+        """Build one round and its samples from a group of rows.
+
+        Only members that were scraped or are overdue are updated, because in a large system a round has new data for few of
+        them.
+        """
         offset, exported = mapping.offset, self._exported
         rows: dict[str, list[Row]] = {}
         scraped: list[ScrapeTarget] = []
@@ -376,12 +406,13 @@ class Assembler:
         return round_, samples
 
     def _with_lateness(self, doubt: str) -> str:
+        """Append a warning about late samples to ``doubt``, and reset their count."""
         late, self._late = self._late, 0
         told = f"{late} samples became visible more than {self._schedule.lag / 10**9:g}s after they were taken: raise `lag`"
         return f"{doubt}; {told}" if doubt else told
 
     def slower_spacing(self) -> int | None:
-        """The usual time between two scrapes of a member, in ns, where it is longer than was said."""
+        """Return the observed scrape interval in ns if it is clearly longer than the configured one, else None."""
         if len(self.targets.spacings) < _FEWEST_SPACINGS:
             return None
         usual = int(median(self.targets.spacings))

@@ -1,8 +1,8 @@
-"""Whose a series of a shared server is: a member's, the mesh's as a whole, or another mesh's. Pure.
+"""Attribution of a shared server's series to a member, to the system under test as a whole, or to other systems.
 
-Takes label sets; tells whose each is. The label that tells members apart decides where it is there. Of the rest, what bears
-another target's name, or another value of a label that all scrapes of our members have (``job``), belongs to others, unless the
-document selects what is ours. What members export is read from them alone, as it is where we scrape them.
+The member label decides if it is present. Any other series is foreign if it names another target, or has a different value for
+a label that the members' scrapes have (such as ``job``), unless the environment file selects the series explicitly. A metric
+that members export is read only from the members, as it is with direct scraping.
 """
 
 from __future__ import annotations
@@ -17,7 +17,10 @@ from meshkit_chaos.promql.series import Labels, label
 
 
 class OwnSeries(Struct, frozen=True):
-    """A series of the source as we have it; ``theirs``: as the source has it. ``member`` is empty where it is of none."""
+    """A server's series with the member that it belongs to; ``member`` is empty if there is none.
+
+    ``labels`` are the labels as they are recorded, and ``theirs`` are the labels on the server.
+    """
 
     labels: Labels
     theirs: Labels
@@ -26,7 +29,10 @@ class OwnSeries(Struct, frozen=True):
 
 
 class Belonging:
-    """``foreign``: metrics of which only others have series, with the labels of one of those."""
+    """A classifier that assigns a server's series to members and detects the series of other systems.
+
+    ``foreign`` maps each metric that only other systems export to the labels of one of its series.
+    """
 
     def __init__(self, member_label: str, members: Mapping[str, str], *, selected: bool) -> None:
         self._label, self._members, self._selected = member_label, members, selected
@@ -36,7 +42,7 @@ class Belonging:
         self.foreign: dict[str, Labels] = {}
 
     def learnt(self, labels: Labels) -> tuple[OwnSeries, bool]:
-        """Whether it is new, too."""
+        """Return the series with the member that it belongs to, and whether it is seen for the first time."""
         known = self._known.get(labels)
         if known is not None:
             return known, False
@@ -48,7 +54,7 @@ class Belonging:
         return known, True
 
     def learn_ours(self, fetched: Iterable[OwnSeries]) -> set[str]:
-        """The metrics that members turn out to export."""
+        """Remember which metrics the members export, and return the names that are new."""
         more = {known.name for known in fetched if known.member} - self._ours
         self._ours |= more
         for name in more:
@@ -56,8 +62,9 @@ class Belonging:
         return more
 
     def is_foreign(self, known: OwnSeries) -> bool:
+        """Return whether a series belongs to another system and must be ignored."""
         if known.member or (known.name in ABOUT_SCRAPES and known.name not in self._ours):
-            return False  # what is said of a target that several members are behind bears none of their names
+            return False  # a shared target's health has no member name
         if known.name in self._ours:
             return True
         if self._selected or not (label(known.theirs, self._label) or self._contradicts(known.theirs)):
@@ -66,11 +73,12 @@ class Belonging:
         return True
 
     def _contradicts(self, labels: Labels) -> bool:
+        """Return whether a label has a value that differs from its values on all the members' ``up`` series."""
         return any(value and name in self._ups and value not in self._ups[name] for name, value in labels if name != "__name__")
 
 
 def _labelled(labels: Labels, member: str) -> Labels:
-    """Add ``member``; a label that the source itself calls so moves out of the way."""
+    """Add the ``member`` label. An existing label of that name is renamed to ``exported_member``."""
     if not member:
         return labels
     moved = dict(labels)

@@ -1,7 +1,7 @@
-"""How many members a machine carries, so that each of them still answers in time.
+"""An estimate of how many members a machine can run while each still responds in time.
 
-Takes what the machine has; gives a number to plan by, not a limit: what one member needs depends on the mesh. A run records
-what its own members used, and its verdict says so where they kept the machine busy.
+The number is a planning aid, not a limit, because the needs of a member depend on the system under test. A run records what its
+members used, and its verdict reports if they saturated the machine.
 """
 
 from __future__ import annotations
@@ -13,20 +13,24 @@ from pathlib import Path
 from typing import Final
 
 MEMBERS_PER_PROCESSOR: Final = 5
-"""A member of the lab uses up to a tenth of one while it is probed; half of all must be left over for it to be let through."""
+"""The number of members per CPU. A probed lab member uses up to a tenth of a CPU, and half must stay idle."""
 _MEMORY_OF_ONE: Final = 100 * 2**20
 _GIB: Final = 2**30
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Carries:
-    """``processors``: those that this process may use; a container's quota counts. ``memory``: free bytes, where one knows."""
+    """The CPUs and memory that are available for running members.
+
+    ``cpus`` respects a container's quota. ``memory`` is the number of free bytes, or None if it is unknown.
+    """
 
     processors: float
     memory: int | None = None
 
     @property
     def members(self) -> int:
+        """The estimated number of small members that fit; at least 1."""
         by_processors = int(self.processors * MEMBERS_PER_PROCESSOR)
         return max(1, by_processors if self.memory is None else min(by_processors, self.memory // _MEMORY_OF_ONE))
 
@@ -36,7 +40,7 @@ class Carries:
 
 
 def carries(*, proc: Path = Path("/proc"), groups: Path = Path("/sys/fs/cgroup")) -> Carries:
-    """Of this machine, or of the container that this process is in. What cannot be read limits nothing."""
+    """Return the CPUs and free memory of this machine or container. Limits that cannot be read are ignored."""
     processors = float(len(os.sched_getaffinity(0)))
     for read in (_quota, _older_quota):
         with suppress(OSError, ValueError, ZeroDivisionError):
@@ -49,12 +53,13 @@ def carries(*, proc: Path = Path("/proc"), groups: Path = Path("/sys/fs/cgroup")
 
 
 def _quota(groups: Path) -> float:
-    """``max 100000``, or how many microseconds of each such period."""
+    """Return the CPU quota from ``cpu.max``, in CPUs. Raises ValueError if it is unlimited."""
     quota, period = (groups / "cpu.max").read_text(encoding="ascii").split()
     return int(quota) / int(period)
 
 
 def _older_quota(groups: Path) -> float:
+    """Return the CFS quota, in CPUs. Raises ValueError if it is unlimited."""
     quota = int((groups / "cpu" / "cpu.cfs_quota_us").read_text(encoding="ascii"))
     if quota <= 0:
         raise ValueError("no quota")

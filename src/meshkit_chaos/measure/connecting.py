@@ -1,8 +1,7 @@
-"""From the description of a metric server to a source of rounds that asks it.
+"""Connections to an external metrics server, created from its description in the environment file.
 
-Takes the description, the members' label values, the folder of the environment document (certificates and secret files are
-relative to it) and the operator's variables; gives a ``Connection`` that is opened for each run. Raises ``CannotRun`` where a
-secret or a certificate is missing.
+Certificates and secret files are relative to the directory of the environment file. Raises ``CannotRun`` if a secret or a
+certificate is missing.
 """
 
 from __future__ import annotations
@@ -28,9 +27,10 @@ from meshkit_chaos.slo import Duration
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Connection:
-    """``values``: member → its value of the label that identifies members. ``secrets_from``: instead of our environment.
+    """The settings needed to connect to an external metrics server. It is opened once for each run.
 
-    ``optional``: clients and dependencies that the server need not scrape.
+    ``label_values`` maps each member to its value of the member label. ``secrets_from`` replaces the process environment as the
+    source of secrets. ``optional`` names the clients and dependencies that the server need not scrape.
     """
 
     external: ExternalMetrics
@@ -43,6 +43,7 @@ class Connection:
 
     @property
     def lag(self) -> Duration:
+        """The longest time until the round that covers an instant has been read: two scrape intervals plus the lag."""
         return self.external.sample_lag
 
     def _door(self) -> Door:
@@ -52,14 +53,14 @@ class Connection:
 
     @asynccontextmanager
     async def exchange(self) -> AsyncIterator[Exchange]:
-        """The bare way to the server."""
+        """Open an authenticated session for plain HTTP requests to the server."""
         door = self._door()
         async with door.client:
             yield Exchange(door, self.clock)
 
     @asynccontextmanager
     async def open(self, queries: Sequence[Query], *, on_round: OnTimedRound, note: Note) -> AsyncIterator[ExternalSource]:
-        """A source for one run; its connections are closed afterwards."""
+        """Open a source of rounds for one run. Its connections are closed on exit."""
         external, door = self.external, self._door()
         async with door.client:
             members = self._members()
@@ -79,7 +80,11 @@ class Connection:
             yield ExternalSource(api, asked, clock=self.clock, on_round=on_round, note=note)
 
     def _members(self) -> dict[str, str]:
-        """Label value → member. Two members of one value would be one to the source, and the other never missed."""
+        """Map each value of the member label to its member.
+
+        Raises CannotRun if two members share a value: the server could not distinguish them, so a missing one would go
+        unnoticed.
+        """
         members = {value: member for member, value in self.values.items()}
         if len(members) < len(self.values):
             raise CannotRun(
@@ -90,6 +95,7 @@ class Connection:
         return members
 
     def _api(self, exchange: Exchange) -> SourceApi:
+        """Return the Grafana or Prometheus API client that the configuration calls for."""
         if self.external.grafana is not None:
             return grafana_api(exchange, self.external)
         return PrometheusApi(exchange, flavour=self.external.flavour)

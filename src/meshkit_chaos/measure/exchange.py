@@ -1,7 +1,7 @@
-"""One question to a metric server over HTTP: an answer within a time and a size, or why there is none.
+"""HTTP requests to a metrics server, with limits on time and response size.
 
-Takes a ``Door``; gives the JSON body's bytes or ``NoAnswer`` with how long to wait (``Retry-After`` is honoured). Nothing that
-a server does gets out of here as an exception, and no secret as text.
+A request returns the response body, or a ``RequestFailure`` with the time to wait (``Retry-After`` is honoured). No server
+behaviour raises an exception, and no secret appears in a message.
 """
 
 from __future__ import annotations
@@ -31,12 +31,17 @@ _REFUSED: Final = frozenset({301, 302, 303, 307, 308, 400, 401, 403, 404, 405, 4
 
 @dataclass(frozen=True, slots=True)
 class _Reply:
+    """The body and the ``Date`` header of a successful response."""
+
     body: bytes
     date: str
 
 
 class Exchange:
-    """Asks one server. ``clock`` is for ``Retry-After`` given as a date."""
+    """An HTTP session with one metrics server that returns failures as values.
+
+    ``clock`` is needed to interpret a ``Retry-After`` header that holds a date.
+    """
 
     def __init__(self, door: Door, clock: Clock) -> None:
         self._door = door
@@ -50,12 +55,12 @@ class Exchange:
         form: Mapping[str, str] | None = None,
         document: object = None,
     ) -> bytes | NoAnswer:
-        """``form`` is sent as a form, ``document`` as JSON."""
+        """Send a request, and return the response body or the failure. ``form`` is form-encoded, ``document`` is JSON."""
         reply = await self._asked(method, path, form=form, document=document)
         return reply if isinstance(reply, NoAnswer) else reply.body
 
     async def date(self, path: str) -> int | NoAnswer:
-        """The server's clock as the header of an answer tells it, cut off to seconds, in ns."""
+        """Return the server's time from the ``Date`` header of a GET response, in Unix ns truncated to seconds."""
         reply = await self._asked("GET", path, form=None, document=None)
         if isinstance(reply, NoAnswer):
             return reply
@@ -65,6 +70,7 @@ class Exchange:
             return NoAnswer(cause=f"the response has an invalid Date header: {reply.date!r}")
 
     async def _asked(self, method: str, path: str, *, form: Mapping[str, str] | None, document: object) -> _Reply | NoAnswer:
+        """Send a request within the timeout, and convert every error to a ``RequestFailure``."""
         door = self._door
         request = door.client.build_request(
             method, f"{door.url}{path}", data=dict(form) if form is not None else None, json=document, headers=_HEADERS
@@ -79,13 +85,14 @@ class Exchange:
         except (httpx2.ConnectError, httpx2.ProxyError) as refused:
             hint = f" ({HINT})" if passage.proxy else ""
             return NoAnswer(cause=passage.failed(refused, self._quoted(_said(refused))) + hint)
-        except Exception as broken:  # noqa: BLE001  # whatever a server makes of the exchange, it is an answer that is missing
+        except Exception as broken:  # noqa: BLE001  # any error is a failed request
             return NoAnswer(cause=f"the connection failed: {self._quoted(_said(broken))}")
 
     async def _send(self, request: httpx2.Request) -> _Reply | NoAnswer:
+        """Send a request and read the response up to the size limit. An error status becomes a ``RequestFailure``."""
         response = await self._door.client.send(request, stream=True)
         try:
-            body = io.BytesIO()  # which hands its bytes over without a copy
+            body = io.BytesIO()  # returns its bytes without a copy
             async for piece in response.aiter_bytes():
                 body.write(piece)
                 if body.tell() > LARGEST_ANSWER:
@@ -103,17 +110,17 @@ class Exchange:
         )
 
     def _wait(self, told: str) -> Duration | None:
-        """How long a ``Retry-After`` asks for: seconds, or a date."""
+        """Parse a ``Retry-After`` header (seconds or a date) into a capped delay; None if it is invalid."""
         seconds = retry_after_seconds(told, self._clock)
         return None if seconds is None else Duration.of_seconds(min(seconds, _LONGEST_WAIT_S))
 
     def _quoted(self, text: str) -> str:
-        """A server's words on one line, short, and without our secrets."""
+        """Return a server's message on one line, truncated and with secrets redacted."""
         plain = " ".join(self._door.secrets.redacted(text).split())
         return plain if len(plain) <= _LONGEST_QUOTE else plain[: _LONGEST_QUOTE - 1] + "…"
 
     def quoted(self, texts: list[str]) -> tuple[str, ...]:
-        """What a server said beside its answer."""
+        """Return a server's messages, each on one line, truncated and with secrets redacted."""
         return tuple(self._quoted(text) for text in texts)
 
 
@@ -121,7 +128,7 @@ _HEADERS: Final = {"Accept": "application/json"}
 
 
 def _message(body: bytes) -> str:
-    """An error's own words, where the body is of a form that these servers use."""
+    """Return the ``error`` or ``message`` field of a JSON error body, or else the start of the body."""
     try:
         found = json.loads(body)
     except (ValueError, RecursionError):

@@ -1,11 +1,11 @@
-"""Reads a page of metrics as Prometheus does, and keeps the wanted ones.
+"""A parser for Prometheus text and OpenMetrics pages that keeps only the wanted metrics.
 
-Takes a page as bytes and the wanted metric names; gives their samples, and problems in plain sentences. What Prometheus refuses
-is a problem wherever it stands, and a page with a problem is not evidence: it is the caller who says so. Never raises. Most
-lines of a page are as they were the last time, so they are remembered: 1,250 of them cost a fraction of a millisecond.
+Anything that Prometheus rejects is returned as a problem, wherever it is on the page, and the caller must then discard the
+page. The parser never raises. Most lines are the same in every scrape, so they are cached: 1,250 of them take a fraction of a
+millisecond.
 
-Two things are stricter than there: a series that is on the page twice with two values is a problem, not the first of them; and
-so is a page without its last line feed, unless the caller knows that it came whole.
+Two rules are stricter than in Prometheus. A series that appears twice with different values is a problem. So is a page without
+a final newline, unless the caller knows that the page is complete.
 """
 
 from __future__ import annotations
@@ -32,18 +32,18 @@ _EDGE: Final = 256
 _EOF: Final = "# EOF"
 _PARTS: Final = frozenset({"bucket", "sum", "count", "created", "info"})
 _SURELY_A_NUMBER: Final = re.compile(r"-?[0-9]{1,99}+(?:\.[0-9]++)?(?:e[+-][0-9]{1,2}+)?|NaN")
-"""The usual spellings, all of which are in the range of a float."""
+"""The common number formats, all of which fit in a float."""
 _SERIES_ONLY: Final = re.compile(r'[\w:]++(?:\{(?:"(?:[^"\\]++|\\.)*+"|[^"}])*+\})?', re.ASCII)
-"""A name and its labels, without a value: what follows is then the value, and not a timestamp or part of an exemplar."""
+"""A metric name with its labels and no value, so that the next token is the value and not a timestamp or exemplar."""
 
 
 class _TooManySamples(Exception):
-    """The page has more wanted samples than are kept."""
+    """The page has more wanted samples than the limit allows."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Ignored:
-    """What is known to be valid and unwanted: whole ``lines``, and the ``series`` that lines begin with, up to the value."""
+    """A cache of page content that is valid but unwanted: whole ``lines``, and the ``series`` part before a value."""
 
     lines: set[str] = field(default_factory=set)
     series: set[str] = field(default_factory=set)
@@ -51,7 +51,10 @@ class _Ignored:
     changing: set[str] = field(default_factory=set)
 
     def is_stable(self, line: str) -> bool:
-        """A gauge that happens to be back at its first value is not stable, so the series that changed are remembered."""
+        """Return whether a line is cached and its series has never changed its value.
+
+        Series that changed are remembered, because a gauge that returns to its first value is not stable.
+        """
         series = line.rpartition(" ")[0]
         if line not in self.lines and series in self.series:
             self.changing.add(series)
@@ -59,9 +62,10 @@ class _Ignored:
 
 
 class Wanted:
-    """Which metric names are kept; ``None`` keeps all of them. Remembers lines that it has seen, and all names on them.
+    """The metric names to keep from a page (``None`` keeps all), with a cache of the lines and names seen so far.
 
-    ``any_names``: whether queries name metrics or labels by more than letters, digits, '_' and ':', as Prometheus 3 knows them.
+    ``any_names`` is true if queries use metric or label names with characters other than letters, digits, '_' and ':', as
+    Prometheus 3 allows.
     """
 
     __slots__ = ("_ignored", "_names", "any_names", "seen")
@@ -72,18 +76,19 @@ class Wanted:
         self._ignored = {TEXT: _Ignored(), OPENMETRICS: _Ignored()}
 
     def ignored(self, dialect: Dialect) -> _Ignored:
+        """Return the cache of unwanted lines for a format. The cache is reset when it grows too large."""
         if len(self._ignored[dialect].lines) > _MOST_REMEMBERED:
             self._ignored[dialect] = _Ignored()
         return self._ignored[dialect]
 
     def spelt_otherwise(self) -> dict[str, tuple[str, ...]]:
-        """Names that are wanted and on no page so far, where a page has the same with or without its unit and ``_total``."""
+        """Map each wanted name that was never seen to the seen names that differ only by a unit or ``_total``."""
         missing = sorted((self._names or frozenset()) - self.seen)
         found = {name: tuple(sorted(other for other in self.seen if _same_instrument(name, other))) for name in missing}
         return {name: others for name, others in found.items() if others}
 
     def read(self, line: str, dialect: Dialect) -> PageSample | None:
-        """Raises Garbage, also where the line is of no interest."""
+        """Parse a line, and return its sample if the metric is wanted. Raises MalformedLine, even for unwanted lines."""
         found = read_line(line, dialect)
         if found is not None:
             self.seen.add(found.name)
@@ -91,7 +96,11 @@ class Wanted:
 
 
 def _same_instrument(name: str, other: str) -> bool:
-    """An instrument ``mesh.gossip.members`` of the unit ``peers`` is exported as ``mesh_gossip_members``, or ``…_peers``."""
+    """Return whether two metric names differ only by dots, a unit suffix or ``_total``.
+
+    An OpenTelemetry instrument ``mesh.gossip.members`` with the unit ``peers`` is exported as ``mesh_gossip_members`` or
+    ``mesh_gossip_members_peers``.
+    """
     short, long = sorted((name.replace(".", "_"), other.replace(".", "_")), key=len)
     stem = short.removesuffix("_total")
     unit = set(long.removeprefix(stem).split("_")) - {"", "total"}
@@ -99,9 +108,9 @@ def _same_instrument(name: str, other: str) -> bool:
 
 
 class Parsed(Struct, frozen=True, kw_only=True):
-    """``samples`` are complete only where there are no ``problems``.
+    """The wanted samples of a metrics page. They are complete only if there are no ``problems``.
 
-    ``instants`` has the timestamps of those samples that carry one, in ms since 1970.
+    ``instants`` holds the timestamps of the samples that have one, in Unix ms.
     """
 
     samples: list[Sample]
@@ -110,9 +119,10 @@ class Parsed(Struct, frozen=True, kw_only=True):
 
 
 def parse(data: bytes, wanted: Wanted, *, openmetrics: bool = False, whole: bool = False, target: str = "") -> Parsed:
-    """Read a page. ``openmetrics``: the target said that it is; ``whole``: it is known that nothing of the page is missing.
+    """Parse a metrics page into the wanted samples and any problems.
 
-    Pages of the same ``target`` are expected to resemble each other, which makes them faster to read.
+    ``openmetrics`` is true if the target declared that format, and ``complete`` if the page is known not to be truncated. Pages
+    of the same ``target`` are expected to be similar, which speeds up parsing.
     """
     if len(data) > LARGEST_PAGE:
         return Parsed(samples=[], problems=(f"the page has {len(data)} bytes, but the limit is {LARGEST_PAGE}",))
@@ -120,7 +130,7 @@ def parse(data: bytes, wanted: Wanted, *, openmetrics: bool = False, whole: bool
         return Parsed(samples=[], problems=(refused,))
     dialect = OPENMETRICS if openmetrics else TEXT
     try:
-        with suppress(Garbage):  # the page has a problem, or a label value that spans lines
+        with suppress(Garbage):  # a bad line, or a multi-line label value
             return _parsed_quickly(data, wanted, dialect, target=target)
         return _parsed_line_by_line(_lines(data, dialect), wanted, dialect)
     except _TooManySamples:
@@ -128,20 +138,20 @@ def parse(data: bytes, wanted: Wanted, *, openmetrics: bool = False, whole: bool
 
 
 def _refused(data: bytes, *, openmetrics: bool, whole: bool) -> str | None:
-    """What makes the page as a whole unusable."""
+    """Return why the whole page is unusable (it is HTML, or truncated), or None."""
     start, end = data[:_EDGE].decode(errors="surrogateescape"), data[-_EDGE:].decode(errors="surrogateescape")
     if start.lstrip().startswith("<"):
         return f"the page is HTML or XML, not Prometheus text: {_quoted(start)}"
     if openmetrics and end.removesuffix("\n").rpartition("\n")[2] != _EOF:
         return "the page is served as OpenMetrics but does not end with '# EOF', so it is truncated"
     if end and not whole and not end.endswith(("\n", _EOF)):
-        # Without it, a value cut in the middle ("12" of "123") would pass for a value.
+        # Otherwise a truncated value ("12" instead of "123") would be accepted.
         return f"the page does not end with a newline, so it may be truncated: …{_quoted(end[-60:])}"
     return None
 
 
 def _lines(data: bytes, dialect: Dialect) -> list[str]:
-    """Without the final ``# EOF`` of OpenMetrics."""
+    """Decode a page into lines, without the final ``# EOF`` of OpenMetrics."""
     lines = data.decode(errors="surrogateescape").split("\n")
     if not lines[-1]:
         lines.pop()
@@ -149,7 +159,10 @@ def _lines(data: bytes, dialect: Dialect) -> list[str]:
 
 
 def _parsed_quickly(data: bytes, wanted: Wanted, dialect: Dialect, *, target: str) -> Parsed:
-    """Skip known lines without running Python code for each. Raises Garbage unless every line is valid by itself."""
+    """Parse a page, skipping cached lines without running Python code for each.
+
+    Raises MalformedLine unless every line is valid on its own.
+    """
     found: dict[Labels, float] = {}
     instants: dict[Labels, int] = {}
     ignored = wanted.ignored(dialect)
@@ -157,7 +170,7 @@ def _parsed_quickly(data: bytes, wanted: Wanted, dialect: Dialect, *, target: st
     for line in filterfalse(ignored.lines.__contains__, _lines(blocks.without_blocks(data), dialect)):
         series, _, value = line.rpartition(" ")
         if series in ignored.series and _SURELY_A_NUMBER.fullmatch(value):
-            continue  # not remembered: a value that has changed once will change again
+            continue  # not cached: the value will change again
         if (sample := wanted.read(line, dialect)) is not None:
             _keep(sample, found, instants)
             continue
@@ -170,6 +183,7 @@ def _parsed_quickly(data: bytes, wanted: Wanted, dialect: Dialect, *, target: st
 
 
 def _parsed_line_by_line(lines: list[str], wanted: Wanted, dialect: Dialect) -> Parsed:
+    """Parse a page by the slow path, which handles multi-line label values and collects problems."""
     found: dict[Labels, float] = {}
     instants: dict[Labels, int] = {}
     problems: list[str] = []
@@ -192,8 +206,9 @@ def _parsed_line_by_line(lines: list[str], wanted: Wanted, dialect: Dialect) -> 
 
 
 def _keep(sample: PageSample, found: dict[Labels, float], instants: dict[Labels, int]) -> None:
+    """Store a sample's value and timestamp. Raises MalformedLine for a conflicting duplicate, or _TooManySamples."""
     value = found.setdefault(sample.labels, sample.value)
-    if value != sample.value and (value == value or sample.value == sample.value):  # noqa: PLR0124  # NaN equals nothing
+    if value != sample.value and (value == value or sample.value == sample.value):  # noqa: PLR0124  # NaN != NaN
         raise Garbage("the series appears twice, with different values")
     if len(found) > MOST_SAMPLES:
         raise _TooManySamples
@@ -202,13 +217,13 @@ def _keep(sample: PageSample, found: dict[Labels, float], instants: dict[Labels,
 
 
 def _to_its_end(line: str, lines: list[str], place: int, dialect: Dialect) -> tuple[str, int]:
-    """A line that is new, with those behind it as long as a quotation mark is open; and where the next one is."""
+    """Append the following lines while a quote is open. Return the joined line and the index of the next line."""
     if not dialect.several_lines or '"' not in line or line.lstrip(" \t").startswith("#"):
         return line, place
     whole, end = line, place
     while _is_open(whole):
         if end == len(lines):
-            return line, place  # it is never closed: the line is wrong by itself
+            return line, place  # never closed, so the line is malformed
         whole, end = f"{whole}\n{lines[end]}", end + 1
     return whole, end
 
@@ -218,5 +233,5 @@ def _is_open(text: str) -> bool:
 
 
 def _quoted(text: str) -> str:
-    """What was there, short and printable."""
+    """Return the first 80 characters of the text, quoted and escaped for an error message."""
     return repr(text[:80]) + ("…" if len(text) > 80 else "")

@@ -1,9 +1,8 @@
-"""Rounds out of a server that scrapes the members: asked again and again, until told to stop.
+"""A source of rounds that polls an external metrics server, such as Prometheus, until it is stopped.
 
-Takes a ``SourceApi``, what is known of the source and the selectors; gives each round once its lag is over, and tells what is
-worth recording: what the source is, how far its clock is off, what it warned of. A source that does not answer is asked again
-after a while (as long as it wants, if it says so), and what it has kept meanwhile is fetched then. What cannot be fetched has
-no round, and no round is no evidence. Raises only for errors of ours.
+Each round is emitted once its lag has passed. The source also reports the server's version, clock offset and warnings for the
+journal. A failed request is retried after a delay that honours ``Retry-After``, and the samples from the meantime are fetched
+then. A period that cannot be fetched has no rounds, and so provides no evidence. Only internal errors raise.
 """
 
 from __future__ import annotations
@@ -47,7 +46,7 @@ _LONGEST_PIECE: Final = 5 * 60 * 10**9
 _LONGEST_BACK_OFF_S: Final = 30.0
 _SHORTEST_BACK_OFF_S: Final = 0.2
 _TOO_FAR: Final = 10**9
-"""A clock that is further off than this is a finding of its own."""
+"""The clock difference above which a problem is reported."""
 _NEAR_NAMES: Final = 3
 _AT_ONCE: Final = 6
 _SLOW: Final = 10**9
@@ -56,10 +55,11 @@ _LONGEST_LOOKING: Final = 10**9
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ExternalQuery:
-    """``server``: its address, for the record. ``selectors``: what is fetched besides whether scrapes succeeded.
+    """What to fetch from an external metrics server during one run.
 
-    ``metrics``: the names that indicators read, to be missed where they are not there. ``past``: how far they look back, in ns.
-    ``read``: the indicators' selectors, to name the matcher where one selects nothing.
+    ``server`` is its URL, for the journal. ``selectors`` are fetched in addition to the scrape health series. ``metrics`` are
+    the names that indicators read, and are reported if they are missing. ``past`` is how far the indicators look back, in ns.
+    ``indicator_selectors`` are used to name the matcher at fault when a selector matches nothing.
     """
 
     server: str
@@ -73,7 +73,7 @@ class ExternalQuery:
 
 
 class ExternalSource:
-    """Made for one run. ``on_round`` gets rounds in the order of their ticks."""
+    """A poller of an external metrics server for one run. ``on_round`` receives the rounds in tick order."""
 
     def __init__(
         self,
@@ -103,11 +103,11 @@ class ExternalSource:
         self.trouble = ""
 
     def stop(self) -> None:
-        """Look once more, give what is due, then return from ``run``."""
+        """Make ``run`` poll once more, emit the rounds that are due, and return."""
         self._stopped.set()
 
     async def run(self) -> None:
-        """Ask until stopped or cancelled. Rounds begin now, however long the server takes to introduce itself."""
+        """Poll the server until stopped or cancelled. Rounds start from now, however long the first requests take."""
         self._begun = self._clock.monotonic_ns()
         if not await self._persistently(self._introduce):
             return
@@ -118,7 +118,7 @@ class ExternalSource:
             await self._poll()
 
     async def _persistently(self, step: Callable[[], Awaitable[NoAnswer | None]]) -> bool:
-        """Do it until it succeeds; false if stopped before."""
+        """Repeat ``step`` with backoff until it succeeds. Return False if the source is stopped first."""
         while True:
             failed = await step()
             if failed is None:
@@ -133,7 +133,7 @@ class ExternalSource:
                 return False
 
     def _back_off(self, failed: NoAnswer) -> float:
-        """As long as the source wants; else twice as long after every failure."""
+        """Count a failure, and return the retry delay in seconds: exponential, or longer if the server requests it."""
         self._failures += 1
         usual = max(_SHORTEST_BACK_OFF_S, min(1.0, self._asked.external.every.seconds)) * 2.0 ** min(self._failures - 1, 10)
         wanted = failed.wait.seconds if failed.wait is not None else 0.0
@@ -146,7 +146,7 @@ class ExternalSource:
                 await self._stopped.wait()
 
     def _until_next(self) -> float:
-        """When the next round can be due: not before the source's clock says so."""
+        """Return how long to wait until the next round can be due by the server's clock."""
         every = self._asked.external.every.seconds
         due = self._assembler.next_due() if self._assembler is not None else None
         if due is None or self._offset is None:
@@ -156,6 +156,7 @@ class ExternalSource:
         return min(max(ahead / 10**9, every / 20), every)
 
     async def _introduce(self) -> NoAnswer | None:
+        """Fetch the server's version, measure its clock offset and create the assembler. Return the failure, if any."""
         found = await self._api.introduce()
         if isinstance(found, NoAnswer):
             return found
@@ -165,7 +166,7 @@ class ExternalSource:
             if failed is not None:
                 return failed
             if self._clock.monotonic_ns() > until:
-                break  # its answers are slow: more of them would only delay the first round
+                break  # slow server: do not delay the first round
             if look + 1 < _FIRST_LOOKS:
                 await self._pause(_LOOK_EVERY_S if self._api.resolution > _MS else 0)
         assert self._offset is not None
@@ -187,6 +188,7 @@ class ExternalSource:
         return None
 
     def _describe(self, found: Introduction, offset: ClockOffset) -> None:
+        """Record the server's version and clock offset in the journal, and warn if the offset is large."""
         external = self._asked.external
         apart = offset.middle - (self._clock.wall_ns() - self._clock.monotonic_ns())
         error = (offset.hi - offset.lo) // 2
@@ -213,6 +215,7 @@ class ExternalSource:
             )
 
     async def _look_at_clock(self) -> NoAnswer | None:
+        """Query the server's time to refine the clock offset. Return the failure, if any."""
         asked = self._clock.monotonic_ns()
         said = await self._api.now()
         if isinstance(said, NoAnswer):
@@ -224,7 +227,10 @@ class ExternalSource:
         return None
 
     async def _poll(self) -> NoAnswer | None:
-        """Fetch what may have become visible, and give out what is due. All is asked at once, so a slow server is slow once."""
+        """Fetch new samples and emit the rounds that are due. Return the failure, if any.
+
+        The requests run concurrently, so a slow server delays the poll only once.
+        """
         if self._assembler is None or self._offset is None:
             return None
         asked = self._clock.monotonic_ns()
@@ -253,13 +259,13 @@ class ExternalSource:
         return None
 
     def _mind_slowness(self, took: int) -> None:
-        """A server that answers late makes whoever waits for rounds wait longer. Said again where it gets far worse."""
+        """Report a slow response, because it delays the rounds. Report again only if it gets much slower."""
         if took > max(_SLOW, self._asked.external.every.ns, 2 * self._slowest_told):
             self._slowest_told = took
             self._say(f"it took {Duration(took // _MS * _MS)} to respond, so samples arrive that much later")
 
     async def _with_common(self, found: Fetched, window: SourceWindow) -> Fetched | NoAnswer:
-        """Where series of members come from targets without their label, how the scrapes of those went."""
+        """Add the scrape health series of targets that export members' series but lack the member label."""
         assert self._assembler is not None
         selector = common_health_selector(self._assembler.without_targets(found.series), self._select)
         if not selector:
@@ -270,7 +276,10 @@ class ExternalSource:
         return Fetched(series=(*found.series, *common.series), warnings=(*found.warnings, *common.warnings))
 
     async def _fetch(self, window: SourceWindow, selectors: tuple[str, ...]) -> Fetched | NoAnswer:
-        """Everything in one window. What is too new to be whole is asked for again before it is given out."""
+        """Fetch the raw samples of all selectors in one time window, and report the server's warnings.
+
+        Samples that are too recent to be complete are fetched again before they are emitted.
+        """
         found: list[Fetched] = []
         for start in range(0, len(selectors), _AT_ONCE):
             answers = await asyncio.gather(*(self._api.raw(text, window) for text in selectors[start : start + _AT_ONCE]))
@@ -287,11 +296,13 @@ class ExternalSource:
         return Fetched(series=tuple(series for one in found for series in one.series), warnings=warnings)
 
     def _from_the_future(self, found: Fetched, now: int, doubts: dict[str, None]) -> None:
+        """Add a warning to ``doubts`` if samples are more than one interval ahead of the server's own clock."""
         newest = max((series.times[-1] for series in found.series), default=0)
         if newest > now + self._asked.external.every.ns:
             doubts[f"sample timestamps are {Duration(newest - now)} ahead of the source's own clock"] = None
 
     def _give(self, seen: int, doubt: str) -> None:
+        """Pass the rounds that are due to ``on_round``, and warn if the server scrapes less often than configured."""
         assert self._assembler is not None
         assert self._offset is not None
         if doubt:
@@ -306,8 +317,10 @@ class ExternalSource:
             self._say(f"it scrapes every {Duration(spacing // _MS * _MS)}, but the environment file has every: {every}")
 
     def _error(self) -> int:
-        """How wrong a mapped instant may be. Where others stamp the samples than the one whose clock we read, that clock's
-        distance from ours is all that is known of how far such clocks may be apart.
+        """Return the maximum error of a timestamp that is converted to the local clock, in ns.
+
+        With Thanos and Mimir, other machines timestamp the samples. The server's offset is added then, because it is the only
+        estimate of how far those clocks may differ.
         """
         assert self._offset is not None
         now = self._clock.monotonic_ns()
@@ -317,7 +330,7 @@ class ExternalSource:
         return error
 
     async def _miss(self, recent: SourceWindow) -> None:
-        """Once there were rounds: say which metrics never came, and what the source has that looks like them."""
+        """Report the metrics that never appeared, with similar names on the server. Runs once, after two rounds."""
         if self._emitted < 2 or "missing" in self._noted:
             return
         self._noted.add("missing")
@@ -333,7 +346,7 @@ class ExternalSource:
                 self._note(ev.MetricMissing(source=SCRAPE, metric=name, near=near))
 
     async def _blame_matchers(self, recent: SourceWindow) -> set[str]:
-        """Record which matcher emptied a selector, and return those metrics.
+        """Record which matcher left each selector without series, and return the affected metric names.
 
         The server applies the matchers, so the record alone does not show what they excluded.
         """
@@ -350,14 +363,14 @@ class ExternalSource:
         return explained
 
     def _say(self, text: str) -> None:
-        """Record something, once."""
+        """Record a problem with the metrics server in the journal, unless it was already recorded."""
         if text not in self._noted:
             self._noted.add(text)
             self._note(ev.ProblemNoted(where=f"metric source {self._asked.server}", message=text))
 
 
 def _of_others(labels: Labels) -> str:
-    """Who has a metric, and what to write if it is the mesh's all the same."""
+    """Return a hint that names the other target that exports a metric, and explains how to select it."""
     instance, job = label(labels, "instance"), label(labels, "job")
     who = " of ".join(part for part in (instance, f"the job {job}" if job else "") if part) or "another target"
     return (

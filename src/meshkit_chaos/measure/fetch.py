@@ -1,8 +1,8 @@
-"""One page of one member over HTTP, within a time and a size.
+"""Fetching of one member's metrics page over HTTP, with limits on time and size.
 
-Takes an address and limits; gives the bytes, or the cause why there are none. It asks for the formats that Prometheus asks for,
-and follows redirects as it does. Whatever a target does (never answers, never stops, resets, answers an error or a compressed
-bomb) is a cause; memory is bounded by the size limit, which applies both before and after unpacking.
+Requests accept the same formats and follow the same redirects as Prometheus. Any misbehaviour of a target (no response, an
+endless response, a reset, an error status or a compression bomb) is returned as a failure. The size limit applies both before
+and after decompression, so memory use is bounded.
 """
 
 from __future__ import annotations
@@ -26,16 +26,18 @@ _FORMATS: Final = (
     "text/plain;version=1.0.0;escaping={0};q=0.6,text/plain;version=0.0.4;escaping={0};q=0.5,"
     "application/openmetrics-text;version=1.0.0;escaping={0};q=0.4,application/openmetrics-text;version=0.0.1;q=0.3,*/*;q=0.1"
 )
-"""Those of Prometheus 3, the plain one first: it spells names and buckets as the queries of most documents have them."""
+"""The formats of Prometheus 3. Plain text is first, because most queries expect its names and bucket labels."""
 _GZIP: Final = 31
 _HEADERS: Final = {"Accept-Encoding": "identity", "Accept": _FORMATS.format("underscores")}
 _ANY_NAMES: Final = _HEADERS | {"Accept": _FORMATS.format("allow-utf-8")}
 
 
 class Page(Struct, frozen=True):
-    """``openmetrics``: the target declared that dialect. ``whole``: it said where the page ends, and it came that far.
+    """The body of a member's metrics page, with its format and timing.
 
-    ``delay``: for how long the instrument held the request up, and ``took``: the member's own time, both in ns.
+    ``openmetrics`` is true if the target declared that format. ``whole`` is true if the response declared its end and was
+    received in full. ``delay`` is how long the runner or a relay delayed the request, and ``took`` is the member's own response
+    time, both in ns.
     """
 
     body: bytes
@@ -46,14 +48,18 @@ class Page(Struct, frozen=True):
 
 
 class NoPage(Struct, frozen=True):
-    """``cause`` is a phrase that follows the member's name and a colon. ``instrument``: the cause is not the member."""
+    """The reason why a metrics page could not be fetched.
+
+    ``cause`` is a phrase that follows the member's name and a colon. ``instrument`` is true if the measuring side caused the
+    failure, and not the member.
+    """
 
     cause: str
     instrument: bool = False
 
 
 def scrape_client(members: int, tls: TlsFiles | None = None, folder: Path = Path()) -> httpx2.AsyncClient:
-    """A client for scraping: connections kept and bounded, no proxy from the environment. Requests have their own deadlines."""
+    """Create an HTTP client for scraping, with a bounded keep-alive pool, no proxy and no timeout of its own."""
     limits = httpx2.Limits(max_connections=2 * members + 2, max_keepalive_connections=members + 1, keepalive_expiry=60)
     return member_client(tls, folder, limits=limits, timeout=None)
 
@@ -61,9 +67,10 @@ def scrape_client(members: int, tls: TlsFiles | None = None, folder: Path = Path
 async def fetch(
     client: httpx2.AsyncClient, url: str, *, within: Duration, largest: int, any_names: bool = False
 ) -> Page | NoPage:
-    """Ask once. ``any_names``: names may hold any character; else exporters that know such names are asked to write '_'.
+    """Fetch a metrics page once, and return the page or the failure. Only cancellation raises.
 
-    Only cancellation gets out of here.
+    With ``any_names``, metric names may contain any character. Otherwise the request makes exporters escape such characters as
+    '_'.
     """
     timeout = MemberTimeout(within)
     page = await _fetch(client, url, timeout, largest, _ANY_NAMES if any_names else _HEADERS)
@@ -77,6 +84,7 @@ async def fetch(
 async def _fetch(
     client: httpx2.AsyncClient, url: str, within: MemberTimeout, largest: int, headers: dict[str, str]
 ) -> Page | NoPage:
+    """Download a metrics page within the timeout, and convert every error to a ``ScrapeFailure``."""
     try:
         async with within:
             return await _read(client, url, largest, headers)
@@ -86,14 +94,15 @@ async def _fetch(
         return NoPage(f"responded with more than {largest} bytes")
     except httpx2.ConnectError as refused:
         return NoPage(f"cannot connect: {_said(refused)}")
-    except Exception as broken:  # noqa: BLE001  # a target must not end the run; the client lets groups and OverflowError out
+    except Exception as broken:  # noqa: BLE001  # httpx also leaks groups and OverflowError
         return NoPage(f"the connection failed: {_said(broken)}")
 
 
-_parsed: Final = lru_cache(maxsize=1024)(httpx2.URL)  # the same few addresses are asked again and again
+_parsed: Final = lru_cache(maxsize=1024)(httpx2.URL)  # the same few URLs are used repeatedly
 
 
 async def _read(client: httpx2.AsyncClient, url: str, largest: int, headers: dict[str, str]) -> Page | NoPage:
+    """Request a metrics page, and reject a response with an unexpected status, format or encoding."""
     if isinstance(client, MemberClient) and (fetched := await client.repeated.get(url, headers=headers, largest=largest)):
         return _unwanted(fetched.headers) or _page(fetched.headers, fetched.body, largest)
     async with client.stream("GET", _parsed(url), headers=headers, follow_redirects=True) as response:
@@ -104,6 +113,7 @@ async def _read(client: httpx2.AsyncClient, url: str, largest: int, headers: dic
 
 
 def _unwanted(headers: Mapping[str, str]) -> NoPage | None:
+    """Return a failure if the response has a content type or encoding that was not requested."""
     if "protobuf" in (kind := headers.get("content-type", "")):
         return NoPage(f"responded with {kind}, which was not requested")
     if (coding := headers.get("content-encoding", "identity")) not in {"identity", "gzip"}:
@@ -112,8 +122,8 @@ def _unwanted(headers: Mapping[str, str]) -> NoPage | None:
 
 
 async def _body(response: httpx2.Response, largest: int) -> bytes:
-    """The body as it was sent. Raises BodyTooLarge."""
-    if response.is_closed:  # all there already, as a simulated member's is
+    """Read the response body without decompressing it. Raises BodyTooLarge."""
+    if response.is_closed:  # already read, as for a simulated member
         return response.content
     body = bytearray()
     async for piece in response.aiter_raw():
@@ -124,7 +134,10 @@ async def _body(response: httpx2.Response, largest: int) -> bytes:
 
 
 def _page(headers: Mapping[str, str], body: bytes, largest: int) -> Page:
-    """Raises BodyTooLarge, and ValueError or zlib.error for an incomplete gzip stream."""
+    """Build a page from a response body, and decompress it if necessary.
+
+    Raises BodyTooLarge, or ValueError or zlib.error for an incomplete gzip stream.
+    """
     whole = "content-length" in headers or "transfer-encoding" in headers
     if headers.get("content-encoding") == "gzip":
         unpacker = zlib.decompressobj(_GZIP)
@@ -137,7 +150,7 @@ def _page(headers: Mapping[str, str], body: bytes, largest: int) -> Page:
 
 
 def _said(error: Exception) -> str:
-    """The error's own words, or its kind where it has none; of a group, its first error's."""
+    """Return an error's message, or its type name if it has none. For a group, describe the first error."""
     while isinstance(error, ExceptionGroup):
         error = error.exceptions[0]
     return str(error).strip() or type(error).__name__

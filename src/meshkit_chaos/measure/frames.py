@@ -1,9 +1,8 @@
-"""Grafana's data frames → raw series. Pure.
+"""Conversion of Grafana's data frames, as returned by ``/api/ds/query``, to raw series.
 
-Takes the body of an answer of ``/api/ds/query`` and the expression that was sent; gives the samples as they were scraped.
-Refuses with ``UnusableAnswer`` what is not that: an answer to another expression, samples put on a grid of steps, gaps
-that were filled in, anything that is no time series. Format: https://grafana.com/developers/dataplane and the HTTP API's
-``ds/query``.
+``UnusableResponse`` is raised for anything other than the samples as they were scraped: the result of a different expression,
+samples aligned to steps, padded gaps, or data that is not a time series. The format is documented at
+https://grafana.com/developers/dataplane and under ``ds/query`` in the HTTP API.
 """
 
 from __future__ import annotations
@@ -29,60 +28,78 @@ _UNIT: Final = {"ns": 1, "us": 10**3, "µs": 10**3, "ms": _MS, "s": 10**9, "m": 
 
 
 class UnusableAnswer(Exception):
-    """The answer is no evidence; the text says why."""
+    """Grafana's response does not contain usable raw samples. The message gives the reason."""
 
 
 class _Notice(Struct):
+    """A warning or informational message that Grafana attaches to a data frame."""
+
     severity: str = ""
     text: str = ""
 
 
 class _Meta(Struct):
+    """The metadata of a Grafana data frame."""
+
     executedQueryString: str = ""  # noqa: N815  # the API's own name
     custom: dict[str, Any] | None = None
     notices: list[_Notice] | None = None
 
 
 class _Field(Struct):
+    """The description of one column of a Grafana data frame."""
+
     name: str = ""
     type: str = ""
     labels: dict[str, str] | None = None
 
 
 class _Schema(Struct):
+    """The columns and metadata of a Grafana data frame."""
+
     fields: list[_Field] = []
     meta: _Meta | None = None
 
 
 class _Entities(Struct):
+    """The indexes of the NaN and infinite values in a column, which JSON cannot represent."""
+
     NaN: list[int] = []
     Inf: list[int] = []
     NegInf: list[int] = []
 
 
 class _Data(Struct):
+    """The values of a Grafana data frame, by column."""
+
     values: list[list[float | None]] = []
     entities: list[_Entities | None] | None = None
     nanos: list[list[int] | None] | None = None
 
 
 class _Frame(Struct):
+    """One Grafana data frame."""
+
     schema: _Schema
     data: _Data = msgspec.field(default_factory=_Data)
 
 
 class _Result(Struct):
+    """Grafana's result for one query."""
+
     status: int = 200
     error: str = ""
     frames: list[_Frame] = []
 
 
 class _Answer(Struct):
+    """The body of a response from ``/api/ds/query``."""
+
     results: dict[str, _Result]
 
 
 def fetched(body: bytes, *, expression: str, window: SourceWindow) -> Fetched:
-    """The samples inside the window. Raises UnusableAnswer."""
+    """Parse a response from ``/api/ds/query`` into the raw samples inside ``window``. Raises UnusableResponse."""
     try:
         answer = msgspec.json.decode(body, type=_Answer, strict=False)
     except UNREADABLE as wrong:
@@ -112,6 +129,7 @@ def fetched(body: bytes, *, expression: str, window: SourceWindow) -> Fetched:
 
 
 def _check(meta: _Meta, expression: str) -> None:
+    """Raise UnusableResponse unless Grafana ran ``expression`` and returned a matrix."""
     ran = _EXPRESSION.search(meta.executedQueryString)
     if ran is not None and ran[1].strip() != expression:
         raise UnusableAnswer(f"it ran a different query: {ran[1].strip()[:200]!r} instead of {expression[:200]!r}")
@@ -121,6 +139,7 @@ def _check(meta: _Meta, expression: str) -> None:
 
 
 def _series(frame: _Frame, window: SourceWindow) -> list[RawSeries]:
+    """Convert each value column of a frame to a series. Raises UnusableResponse."""
     fields, data = frame.schema.fields, frame.data
     if not fields:
         return []
@@ -134,12 +153,14 @@ def _series(frame: _Frame, window: SourceWindow) -> list[RawSeries]:
 
 
 def _time(value: float | None, nanos: int) -> int:
+    """Combine a frame's milliseconds and extra nanoseconds. Raises UnusableResponse if the time is missing."""
     if value is None:
         raise UnusableAnswer("a frame has a sample without a time")
     return round(value) * _MS + nanos
 
 
 def _column(frame: _Frame, number: int, times: Sequence[int], window: SourceWindow) -> RawSeries:
+    """Convert one value column of a frame to a series of the samples inside ``window``."""
     field, raw = frame.schema.fields[number], frame.data.values[number]
     if len(raw) != len(times):
         raise UnusableAnswer(f"a frame has {len(raw)} values for {len(times)} timestamps")
@@ -152,7 +173,7 @@ def _column(frame: _Frame, number: int, times: Sequence[int], window: SourceWind
 
 
 def _with_entities(raw: Sequence[float | None], entities: Sequence[_Entities | None]) -> list[float]:
-    """JSON has no NaN: a frame says beside its values which of them are."""
+    """Fill in the NaN and infinite values that a frame lists separately. Raises UnusableResponse if gaps remain."""
     values: list[float | None] = list(raw)
     for found in entities:
         if found is not None:
@@ -168,13 +189,16 @@ def _with_entities(raw: Sequence[float | None], entities: Sequence[_Entities | N
 
 
 def _refuse_steps(ran: str, series: Sequence[RawSeries], window: SourceWindow) -> None:
-    """Scrapes come at phases of their own; instants that all lie on the grid of the query's step were made by Grafana."""
+    """Raise UnusableResponse if all timestamps lie on the query's step grid.
+
+    Real scrapes have their own offsets, so such timestamps were generated by Grafana.
+    """
     told = _STEP.search(ran)
     step = _span(told[1]) if told is not None else 0
     times = [time for one in series for time in one.times]
     if step <= 0 or len(times) < _FEWEST:
         return
-    # A query over a range begins at its start, or at the multiple of the step before it.
+    # A range query begins at its start time, or at the preceding multiple of the step.
     for origin in (0, window.start, window.end):
         if all((time - origin) // _MS % (step // _MS or 1) == 0 for time in times):
             raise UnusableAnswer(
@@ -183,5 +207,5 @@ def _refuse_steps(ran: str, series: Sequence[RawSeries], window: SourceWindow) -
 
 
 def _span(text: str) -> int:
-    """A Go duration in ns; 0 where it is none."""
+    """Parse a Go duration into ns; 0 if the text is not a duration."""
     return sum(round(float(part[1]) * _UNIT[part[2]]) for part in _PART.finditer(text))

@@ -1,9 +1,9 @@
-"""A Prometheus (or its kin) behind Grafana: through the data source's own API, or through Grafana's queries.
+"""Access to a Prometheus-compatible data source through Grafana, by its proxy or by its query API.
 
-Takes an ``Exchange`` with Grafana and the description; gives what ``SourceApi`` promises. ``proxy`` is the API of Prometheus
-itself, under Grafana's address and credentials: simple and exact. ``query`` is ``POST /api/ds/query``, for places where the
-proxy is forbidden: an instant query with a range selector, whose frames are looked at for steps that Grafana put in. It names
-the instant of every query, so that the server's clock cannot be asked; Grafana's own stands for it, in whole seconds.
+``via: proxy`` uses the Prometheus API with Grafana's URL and credentials, which is simple and exact. ``via: query`` uses ``POST
+/api/ds/query``, for installations that forbid the proxy. It sends an instant query with a range selector, and checks that
+Grafana did not align the samples to steps. Grafana sets the time of every such query, so the data source's clock cannot be
+read. Grafana's own clock is used instead, in whole seconds.
 """
 
 from __future__ import annotations
@@ -25,13 +25,15 @@ _MOST_POINTS: Final = 11_000
 
 
 class _Datasource(Struct):
+    """A data source, as Grafana's API describes it."""
+
     uid: str
     type: str = ""
     jsonData: dict[str, object] | None = None  # noqa: N815  # the API's own name
 
 
 def grafana_api(exchange: Exchange, external: ExternalMetrics) -> SourceApi:
-    """Raises ValueError where the description names no Grafana."""
+    """Return the proxy or query client that the configuration selects. Raises ValueError if it names no Grafana."""
     if external.grafana is None:
         raise ValueError("the metrics source is not a Grafana")
     kind = GrafanaProxy if external.grafana.via == "proxy" else GrafanaQuery
@@ -39,7 +41,7 @@ def grafana_api(exchange: Exchange, external: ExternalMetrics) -> SourceApi:
 
 
 async def find_datasource(exchange: Exchange, details: GrafanaDetails) -> _Datasource | NoAnswer:
-    """By uid or by name; anything but a Prometheus is refused."""
+    """Look up a Grafana data source by uid or name. A data source that is not a Prometheus is a failure."""
     by = f"uid/{quote(details.uid, safe='')}" if details.uid else f"name/{quote(details.name, safe='')}"
     answer = await exchange.ask("GET", f"/api/datasources/{by}")
     if isinstance(answer, NoAnswer):
@@ -56,7 +58,7 @@ async def find_datasource(exchange: Exchange, details: GrafanaDetails) -> _Datas
 
 
 class GrafanaProxy:
-    """The data source's own API. The data source is looked up when the source introduces itself."""
+    """A client for the Prometheus API behind Grafana's data source proxy. ``fetch_info`` looks up the data source."""
 
     def __init__(self, exchange: Exchange, external: ExternalMetrics) -> None:
         assert external.grafana is not None
@@ -64,14 +66,17 @@ class GrafanaProxy:
         self._api = self._behind(external.grafana.uid)
 
     def _behind(self, uid: str) -> PrometheusApi:
+        """Return a Prometheus client that goes through Grafana's proxy for the data source ``uid``."""
         prefix = f"/api/datasources/proxy/uid/{quote(uid, safe='')}/api/v1"
         return PrometheusApi(self._exchange, flavour=self._flavour, prefix=prefix)
 
     @property
     def resolution(self) -> int:
+        """The precision of the server's clock readings, in ns."""
         return self._api.resolution
 
     async def introduce(self) -> Introduction | NoAnswer:
+        """Look up the data source, and return its version and range semantics."""
         found = await find_datasource(self._exchange, self._details)
         if isinstance(found, NoAnswer):
             return found
@@ -79,17 +84,20 @@ class GrafanaProxy:
         return await self._api.introduce()
 
     async def now(self) -> int | NoAnswer:
+        """Return the data source's Unix time in ns."""
         return await self._api.now()
 
     async def raw(self, selector: str, window: SourceWindow) -> Fetched | NoAnswer:
+        """Fetch the raw samples of a selector in a time window."""
         return await self._api.raw(selector, window)
 
     async def metric_names(self) -> tuple[str, ...]:
+        """Return all metric names of the data source; empty if they cannot be fetched."""
         return await self._api.metric_names()
 
 
 class GrafanaQuery:
-    """Grafana's own queries."""
+    """A client that fetches raw samples through Grafana's query API, ``/api/ds/query``."""
 
     def __init__(self, exchange: Exchange, external: ExternalMetrics) -> None:
         assert external.grafana is not None
@@ -98,9 +106,11 @@ class GrafanaQuery:
 
     @property
     def resolution(self) -> int:
+        """The precision of the server's clock readings, in ns."""
         return 10**9
 
     async def introduce(self) -> Introduction | NoAnswer:
+        """Look up the data source, and return the version and range semantics that Grafana has for it."""
         found = await find_datasource(self._exchange, self._details)
         if isinstance(found, NoAnswer):
             return found
@@ -113,9 +123,11 @@ class GrafanaQuery:
         return Introduction(version=version or "unknown", range_boundaries=boundaries or "left-open", notes=notes)
 
     async def now(self) -> int | NoAnswer:
+        """Return Grafana's own Unix time in ns, truncated to seconds."""
         return await self._exchange.date("/api/health")
 
     async def raw(self, selector: str, window: SourceWindow) -> Fetched | NoAnswer:
+        """Fetch the raw samples of a selector in a time window."""
         start, end = window.start // _MS, -(-window.end // _MS)
         expression = f"{selector}[{end - start}ms]"
         body = await self._exchange.ask("POST", "/api/ds/query", document=self._document(expression, start, end))
@@ -132,6 +144,7 @@ class GrafanaQuery:
         )
 
     def _document(self, expression: str, start: int, end: int) -> dict[str, object]:
+        """Return the JSON body of an instant query for ``/api/ds/query``."""
         query = {
             "refId": REF_ID,
             "datasource": {"type": "prometheus", "uid": self._uid},
@@ -145,5 +158,6 @@ class GrafanaQuery:
         return {"queries": [query], "from": str(start), "to": str(end)}
 
     async def metric_names(self) -> tuple[str, ...]:
+        """Return all metric names of the data source; empty if they cannot be fetched."""
         path = f"/api/datasources/uid/{quote(self._uid, safe='')}/resources"
         return await PrometheusApi(self._exchange, flavour=self._external.flavour, prefix=f"{path}/api/v1").metric_names()

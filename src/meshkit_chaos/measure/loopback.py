@@ -1,7 +1,4 @@
-"""A small HTTP/1.1 server on loopback: what the public fakes of metric servers stand on.
-
-Takes a handler; gives its address while it is served. Plain or with TLS. Refuses nothing but what it cannot read.
-"""
+"""A minimal HTTP/1.1 server on the loopback interface, with optional TLS, for the fake metrics servers."""
 
 from __future__ import annotations
 
@@ -17,7 +14,7 @@ from urllib.parse import parse_qs, urlsplit
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Request:
-    """Header names are in small letters; of a query parameter or form field that comes twice, the last one counts."""
+    """An HTTP request. Header names are lower case, and the last value of a repeated parameter or form field wins."""
 
     method: str
     path: str
@@ -27,21 +24,25 @@ class Request:
 
     @property
     def form(self) -> dict[str, str]:
+        """The fields of the URL-encoded request body."""
         return {name: values[-1] for name, values in parse_qs(self.body.decode(), keep_blank_values=True).items()}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Answer:
+    """An HTTP response of a fake server, which can be truncated or sent slowly."""
+
     status: int = 200
     body: bytes = b""
     headers: Mapping[str, str] = field(default_factory=dict)
     cut: int | None = None
-    """Send only so many bytes of the body, then hang up."""
+    """The number of body bytes to send before closing the connection; None sends all of them."""
     drip_s: float = 0
-    """Send byte by byte, from the first one of the head on, with so long between them."""
+    """The delay in seconds between single bytes, starting with the status line; 0 sends everything at once."""
 
     @classmethod
     def of(cls, document: object, *, status: int = 200, **headers: str) -> Answer:
+        """Create a response with ``document`` as its JSON body. Underscores in header names become hyphens."""
         named = {name.replace("_", "-"): value for name, value in headers.items()}
         return cls(status=status, body=json.dumps(document).encode(), headers={"Content-Type": "application/json", **named})
 
@@ -51,7 +52,7 @@ Handler = Callable[[Request], Awaitable[Answer]]
 
 @asynccontextmanager
 async def serving(handler: Handler, *, tls: ssl.SSLContext | None = None) -> AsyncIterator[str]:
-    """The server's address, while it is up."""
+    """Run an HTTP server on a free loopback port for the duration of the context, and yield its URL."""
     open_ones: set[asyncio.Task[None]] = set()
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -62,8 +63,8 @@ async def serving(handler: Handler, *, tls: ssl.SSLContext | None = None) -> Asy
             while (request := await _read(reader)) is not None and await _write(writer, await handler(request)):
                 pass
         except (ConnectionError, asyncio.CancelledError, asyncio.IncompleteReadError):
-            with suppress(AttributeError):  # Python 3.11.2 raises it for TLS that is closed already
-                writer.transport.abort()  # the client went away, or the server does: nothing more is to be sent
+            with suppress(AttributeError):  # Python 3.11.2 raises it for closed TLS
+                writer.transport.abort()  # the client left, or the server is stopping
         finally:
             open_ones.discard(task)
             writer.close()
@@ -82,6 +83,7 @@ async def serving(handler: Handler, *, tls: ssl.SSLContext | None = None) -> Asy
 
 
 async def _read(reader: asyncio.StreamReader) -> Request | None:
+    """Read one HTTP request; None if the client has closed the connection."""
     try:
         head = await reader.readuntil(b"\r\n\r\n")
     except asyncio.IncompleteReadError:
@@ -96,7 +98,7 @@ async def _read(reader: asyncio.StreamReader) -> Request | None:
 
 
 async def _write(writer: asyncio.StreamWriter, answer: Answer) -> bool:
-    """Whether the connection is kept."""
+    """Send an HTTP response, and return whether the connection stays open."""
     headers = {"Content-Length": str(len(answer.body)), **answer.headers}
     lines = "".join(f"{name}: {value}\r\n" for name, value in headers.items())
     head = f"HTTP/1.1 {answer.status} {HTTPStatus(answer.status).phrase}\r\n{lines}\r\n".encode("latin-1")

@@ -1,7 +1,7 @@
-"""The machine as a witness: how busy it is, who waits for what, and how much of it the members use themselves.
+"""Sampling of the host's CPU, memory, disk and pressure metrics, and of the members' share of them.
 
-Takes what finds the members' processes; gives a round a second, from ``/proc``. What the kernel does not tell stands in the
-round as failed, with the reason. Raises nothing: a run is not worth less because its machine says little.
+One round per second is read from ``/proc``. A metric that the kernel does not provide is listed in the round as failed, with
+the reason. Nothing raises, because missing host metrics do not invalidate a run.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from meshkit_chaos.slo import Duration
 _EVERY: Final = Duration(10**9)
 _RESOURCES: Final = {"processor": "cpu", "memory": "memory", "disk": "io"}
 _BUSY: Final = (0, 1, 2, 5, 6)
-"""Of the first line of ``/proc/stat``: user, nice, system, and interrupts of both kinds."""
+"""The columns of busy time in the first line of ``/proc/stat``: user, nice, system, irq and softirq."""
 _IDLE: Final = (3, 4)
 _STOLEN: Final = 7
 _SECTOR: Final = 512
@@ -34,13 +34,15 @@ _THROTTLED: Final = re.compile(r"^\d+:(?:|[^:]*\bcpu\b[^:]*):.*/meshkit-chaos-[^
 
 
 class MachineSource(Protocol):
-    """What can be asked. ``look`` gives samples, and what could not be learnt, with the reason."""
+    """A provider of a machine's load metrics."""
 
-    def look(self) -> tuple[list[Sample], dict[str, str]]: ...
+    def look(self) -> tuple[list[Sample], dict[str, str]]:
+        """Return the machine's load samples, and the reason for each metric that could not be read."""
+        ...
 
 
 class Witness:
-    """Looks once a second until it is stopped, and then once more: what was bad last has its second, too."""
+    """A sampler of machine load. It runs once per second, and once more when stopped to cover the last second."""
 
     def __init__(self, machine: MachineSource, *, clock: Clock, on_round: Callable[[Round, MemberSamples], None]) -> None:
         self._machine, self._clock, self._on_round = machine, clock, on_round
@@ -48,14 +50,17 @@ class Witness:
         self._last = -1
 
     def stop(self) -> None:
+        """Make ``run`` take a final sample and return."""
         self._ticker.stop()
 
     async def run(self) -> None:
+        """Sample the machine's load once per second until stopped."""
         while await self._ticker.next() is not None:
             self._look()
         self._look()
 
     def _look(self) -> None:
+        """Read the machine's load and emit it as a round, unless no time has passed since the last one."""
         start = self._clock.monotonic_ns()
         if start <= self._last:
             return
@@ -67,20 +72,23 @@ class Witness:
 
 @dataclass(frozen=True, slots=True)
 class _Used:
-    """By a process so far: processor time, bytes from and to disks, and time for which it was ready and did not run."""
+    """The cumulative resource use of a process: CPU time, disk I/O, and time spent runnable but waiting for a CPU."""
 
     seconds: float = 0.0
     moved: float = 0.0
     waited: float = 0.0
 
     def since(self, before: _Used) -> _Used:
-        """A thread that ended takes what it counted with it."""
+        """Return the increase since ``before``. It is never negative, although a thread that exits takes its counts along."""
         pairs = ((self.seconds, before.seconds), (self.moved, before.moved), (self.waited, before.waited))
         return _Used(*(max(0.0, now - then) for now, then in pairs))
 
 
 class LocalMachine:
-    """This machine. ``members``: the pids of the processes under test; None where nobody knows them."""
+    """A reader of this machine's load from ``/proc``.
+
+    ``members`` returns the pids of the processes under test, and is None if they are unknown.
+    """
 
     def __init__(self, members: Callable[[], Iterable[int]] | None, *, proc: Path = Path("/proc")) -> None:
         self._members, self._proc = members, proc
@@ -93,6 +101,7 @@ class LocalMachine:
         self._unthrottled_waited: float | None = None
 
     def look(self) -> tuple[list[Sample], dict[str, str]]:
+        """Return the machine's load samples, and the reason for each metric that could not be read."""
         samples: list[Sample] = []
         failed: dict[str, str] = {}
         for what, ask in (
@@ -112,33 +121,42 @@ class LocalMachine:
         return (self._proc / name).read_text(encoding="utf-8", errors="replace")
 
     def _processor(self) -> list[Sample]:
+        """Return the machine's cumulative busy, idle and stolen CPU seconds."""
         counted = [int(field) / self._tick for field in self._read("stat").split("\n", 1)[0].split()[1:9]]
         used = {"all": sum(counted[i] for i in _BUSY), "nobody": sum(counted[i] for i in _IDLE), "host": counted[_STOLEN]}
         return [_sample(PROCESSOR, "of", name, value) for name, value in used.items()]
 
     def _pressure(self, resource: str) -> list[Sample]:
-        """``some avg10=0.00 avg60=0.00 avg300=0.00 total=12345``: microseconds."""
+        """Return the cumulative seconds that tasks have stalled on a resource, from ``/proc/pressure``.
+
+        The line looks like ``some avg10=0.00 avg60=0.00 avg300=0.00 total=12345``, with the total in microseconds.
+        """
         line = self._read(f"pressure/{_RESOURCES[resource]}").split("\n", 1)[0]
         return [_sample(WAITED, "for", resource, int(line.rpartition("total=")[2]) / 10**6)]
 
     def _memory(self) -> list[Sample]:
+        """Return the machine's used and available memory in bytes."""
         said = _table(self._read("meminfo"))
         used = {"all": said["MemTotal:"] - said["MemAvailable:"], "nobody": said["MemAvailable:"]}
         return [_sample(MEMORY, "of", name, amount * 1024) for name, amount in used.items()]
 
     def _disk(self) -> list[Sample]:
+        """Return the cumulative bytes that the machine has read from and written to disks."""
         said = _table(self._read("vmstat"))
         return [_sample(DISK, "of", "all", (said["pgpgin"] + said["pgpgout"]) * 1024 - self._looped())]
 
     def _looped(self) -> int:
-        """Bytes through loop devices, such as a member's own disk. The kernel counts them again on the disk underneath."""
+        """Return the bytes transferred through loop devices, which the kernel counts again on the underlying disk."""
         with suppress(OSError):
             rows = (line.split() for line in self._read("diskstats").splitlines())
             return sum((int(row[5]) + int(row[9])) * _SECTOR for row in rows if row[2].removeprefix("loop").isdecimal())
         return 0
 
     def _of_members(self) -> list[Sample]:
-        """What each used since the last look is added up, so that one that ended does not take its share back."""
+        """Return the CPU, memory, disk and wait totals of the members' processes.
+
+        The increases since the last reading are accumulated, so the totals do not drop when a process exits.
+        """
         if self._members is None:
             return []
         now: dict[tuple[int, str], _Used] = {}
@@ -147,7 +165,7 @@ class LocalMachine:
             try:
                 fields = self._read(f"{pid}/stat").rpartition(")")[2].split()
             except OSError:
-                continue  # it has just ended
+                continue  # the process has just exited
             seconds = (int(fields[11]) + int(fields[12])) / self._tick
             now[pid, fields[19]] = _Used(seconds, self._moved(pid), self._waited(pid))
             memory += int(fields[21]) * self._page
@@ -168,7 +186,7 @@ class LocalMachine:
         ]
 
     def _unthrottled(self, waited: Mapping[int, float]) -> list[Sample]:
-        """Add up the waits, by pid, of processes that were under no CPU limit at this look or the one before."""
+        """Return the accumulated CPU wait of processes that had no CPU limit at this reading or the previous one."""
         before, self._throttled = self._throttled, set()
         for pid in waited:
             with suppress(OSError):
@@ -181,26 +199,29 @@ class LocalMachine:
         return [_sample(HELD_UP, "for", UNTHROTTLED, self._unthrottled_waited)]
 
     def _waited(self, pid: int) -> float:
-        """The threads of a process, each with the ns that it ran and that it was ready to run. Some kernels do not count."""
+        """Return the seconds that a process's threads have waited for a CPU; 0 if the kernel does not count them."""
         waited = 0
         for thread in (self._proc / str(pid) / "task").glob("*/schedstat"):
-            with suppress(OSError):  # it has just ended
+            with suppress(OSError):  # the thread has just exited
                 waited += int(thread.read_text(encoding="ascii").split()[1])
                 self._counts_waits = True
         return waited / 10**9
 
     def _moved(self, pid: int) -> float:
+        """Return the bytes that a process has read from and written to disks; 0 if they cannot be read."""
         try:
             said = _table(self._read(f"{pid}/io"))
         except OSError:
-            return 0.0  # not ours to know
+            return 0.0  # no permission
         return said["read_bytes:"] + said["write_bytes:"]
 
 
 def _table(text: str) -> Mapping[str, int]:
+    """Parse the ``name value`` lines of a ``/proc`` file into a mapping."""
     rows = (line.split() for line in text.splitlines())
     return {row[0]: int(row[1]) for row in rows if len(row) > 1}
 
 
 def _sample(metric: str, label: str, value: str, number: float) -> Sample:
+    """Build a sample of ``metric`` with a single label."""
     return labels_of(metric, {label: value}), float(number)

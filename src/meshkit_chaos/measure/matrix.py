@@ -1,12 +1,10 @@
-"""A matrix of raw samples, as Prometheus writes it, as series. Pure.
+"""A memory-efficient decoder for the matrix results of the Prometheus API.
 
-Takes the JSON of a query's ``data`` and a window; gives the samples inside it. Refuses with one of ``UNREADABLE`` what is not a
-matrix, and instants that do not increase.
+Data that is not a matrix, or whose timestamps do not increase, raises one of ``DECODE_ERRORS``.
 
-An answer may hold millions of samples, and one Python object for each of their parts would take ten times the answer's own
-memory. So series are read one after the other, and the samples of each (``[[1700000000.5,"1"],[1700000001.5,"0"]]``) as one
-flat list of numbers, and values are kept in arrays. Series that were scraped together have the same instants: one tuple
-serves them all.
+A response may hold millions of samples, and Python objects for them would take ten times the memory of the response. So series
+are decoded one at a time, their samples (``[[1700000000.5,"1"],[1700000001.5,"0"]]``) are read as one flat list of numbers, and
+values are stored in arrays. Series that were scraped together share one tuple of timestamps.
 """
 
 from __future__ import annotations
@@ -27,20 +25,26 @@ _MS: Final = 10**6
 
 
 class NotRawError(ValueError):
-    """Something else than raw samples; the message names it."""
+    """A query result is not a matrix of raw samples. The message names its type."""
 
 
 class _Series(Struct, gc=False):
+    """One series of a matrix result, with its samples still undecoded."""
+
     metric: dict[str, str]
     values: msgspec.Raw
 
 
 class _Matrix(Struct, gc=False):
+    """The ``data`` field of a Prometheus response with a matrix result."""
+
     resultType: str  # noqa: N815  # the API's own name
     result: list[_Series]
 
 
 class _Kind(Struct, gc=False):
+    """The ``data`` field of a Prometheus response, reduced to its result type."""
+
     resultType: str  # noqa: N815  # the API's own name
 
 
@@ -51,7 +55,7 @@ _SAMPLES: Final = msgspec.json.Decoder(list[tuple[float, str]])
 
 
 def read_matrix(data: msgspec.Raw, window: SourceWindow) -> tuple[RawSeries, ...]:
-    """Every series with its samples inside the window; one that has none there is left out."""
+    """Decode a Prometheus matrix result into series, omitting those without samples inside ``window``."""
     try:
         matrix = _MATRIX.decode(data)
     except msgspec.ValidationError:
@@ -64,12 +68,13 @@ def read_matrix(data: msgspec.Raw, window: SourceWindow) -> tuple[RawSeries, ...
 
 
 def _refuse_others(kind: str) -> None:
+    """Raise NotMatrixError unless the result type is ``matrix``."""
     if kind != "matrix":
         raise NotRawError(f"responded with a {kind} instead of raw samples")
 
 
 class _Reader:
-    """Remembers the instants last read: the next series probably has the same."""
+    """A decoder of matrix series that caches the last timestamps, because the next series probably shares them."""
 
     def __init__(self, window: SourceWindow) -> None:
         self._window = window
@@ -78,14 +83,16 @@ class _Reader:
         self._inside = slice(0, 0)
 
     def series(self, metric: dict[str, str], written: bytes) -> RawSeries:
+        """Decode one series from its labels and JSON samples, keeping the samples inside the window."""
         labels: Labels = tuple(sorted((name, value) for name, value in metric.items() if value))
         told, values = _at_once(written) or _one_by_one(written)
         if told != self._told:
             self._place(told, labels)
-        packed = struct.Struct(f"{len(values)}d").pack(*values)  # twice as fast as an array reads a list
+        packed = struct.Struct(f"{len(values)}d").pack(*values)  # twice as fast as array(list)
         return RawSeries(labels, self._times, array("d", packed)[self._inside])
 
     def _place(self, told: list[float], labels: Labels) -> None:
+        """Convert timestamps from seconds to ns, and cache those in the window. Raises ValueError unless they increase."""
         # Timestamps are whole milliseconds written as seconds; as floats they are exact only once rounded.
         times = [round(seconds * 1000) * _MS for seconds in told]
         if any(map(ge, times, times[1:])):
@@ -95,16 +102,16 @@ class _Reader:
 
 
 def _at_once(written: bytes) -> tuple[list[float], list[float]] | None:
-    """Instants and values of samples that are written as Prometheus does it, without a blank; None where they are not.
+    """Return the timestamps and values of samples in Prometheus's compact JSON layout; None for any other layout.
 
-    Takes valid JSON. Without its numbers it must be ``[[,""],[,""]]`` and so on; without those marks it is a list of numbers.
-    A value that JSON has no number for (``+Inf``, ``NaN``) is left to the slow way, and so is a negative zero, which the
-    decoder of numbers reads as zero.
+    The input must be valid JSON. With its numbers removed it must look like ``[[,""],[,""]]``, and with that punctuation
+    removed it is a flat list of numbers. Values that are not JSON numbers (``+Inf``, ``NaN``) need the slow path. So does
+    negative zero, which the number decoder reads as zero.
     """
     marks = written.translate(None, b"0123456789.eE+-")
     if marks != b'[[,""]' + b',[,""]' * (len(marks) // 6 - 1) + b"]":
         return None
-    if b"-" in written and b'"-0"' in written:  # one byte is found twenty times faster
+    if b"-" in written and b'"-0"' in written:  # a one-byte search is twenty times faster
         return None
     try:
         numbers = _NUMBERS.decode(b"[%b]" % written.translate(None, b'[]"'))
@@ -114,5 +121,6 @@ def _at_once(written: bytes) -> tuple[list[float], list[float]] | None:
 
 
 def _one_by_one(written: bytes) -> tuple[list[float], list[float]]:
+    """Return the timestamps and values of JSON samples in any layout."""
     samples = _SAMPLES.decode(written)
     return [seconds for seconds, _ in samples], [float(text) for _, text in samples]

@@ -1,8 +1,7 @@
-"""How far another machine's clock is from ours: an interval that every look at it narrows and that time widens.
+"""Bounds on the offset between a remote clock and the local monotonic clock.
 
-Takes readings (when we asked and were answered, by our monotonic clock, and what it said); gives bounds on its time minus
-ours. Between two looks a disciplined clock may be slewed by 500 ppm (the limit of adjtime(3) and of NTP), so the interval
-grows by that. A reading that contradicts it means that the clock was set. Pure.
+Each reading narrows the bounds, and elapsed time widens them, because a disciplined clock may be slewed by 500 ppm (the limit
+of adjtime(3) and NTP). A reading outside the bounds means that the clock was stepped.
 """
 
 from __future__ import annotations
@@ -14,13 +13,16 @@ _SLEW_PPM: Final = 500
 
 
 def _slew(lasting: int) -> int:
-    """How far a clock may be slewed in a while, rounded up."""
+    """Return how many ns a clock may be slewed in the elapsed time, rounded up."""
     return -(-max(0, lasting) * _SLEW_PPM // 10**6)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ClockReading:
-    """Its clock said ``said`` (cut off to ``resolution``) at some moment between ``asked`` and ``answered``. All in ns."""
+    """One reading of a remote clock, taken between the local times ``sent_at`` and ``received_at``.
+
+    ``remote_time`` is truncated to ``resolution``. All values are in ns.
+    """
 
     asked: int
     answered: int
@@ -29,14 +31,17 @@ class ClockReading:
 
     @property
     def bounds(self) -> tuple[int, int]:
-        """What the offset can be when the answer is there: it may have been slewed since the clock was looked at."""
+        """The lowest and highest possible clock offset when the response arrived, allowing for slew during the request."""
         slewed = _slew(self.answered - self.asked)
         return self.said - self.answered - slewed, self.said + self.resolution - self.asked + slewed
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ClockOffset:
-    """Its time minus our monotonic time lies in ``[lo, hi]`` at our instant ``at``. ``stepped``: the last reading broke it."""
+    """The bounds ``[lo, hi]`` on a remote clock minus the local monotonic clock, at the local time ``at``.
+
+    ``stepped`` is true if the last reading contradicted the previous bounds.
+    """
 
     lo: int
     hi: int
@@ -45,11 +50,12 @@ class ClockOffset:
 
     @classmethod
     def first(cls, reading: ClockReading) -> ClockOffset:
+        """Return the bounds that a single reading establishes."""
         lo, hi = reading.bounds
         return cls(lo=lo, hi=hi, at=reading.answered)
 
     def refined(self, reading: ClockReading) -> ClockOffset:
-        """The interval after one more reading."""
+        """Return the bounds after another reading. A reading that contradicts them replaces them and sets ``stepped``."""
         lo, hi = reading.bounds
         now = self.by(reading.answered)
         if hi < now.lo or lo > now.hi:
@@ -57,14 +63,15 @@ class ClockOffset:
         return ClockOffset(lo=max(lo, now.lo), hi=min(hi, now.hi), at=reading.answered)
 
     def by(self, instant: int) -> ClockOffset:
-        """What can be said at a later instant without another look."""
+        """Return the bounds at a later time, widened by the possible slew."""
         slewed = _slew(instant - self.at)
         return ClockOffset(lo=self.lo - slewed, hi=self.hi + slewed, at=max(self.at, instant))
 
     @property
     def middle(self) -> int:
+        """The midpoint of the bounds, which is the best estimate of the offset."""
         return (self.lo + self.hi) // 2
 
     def error_of(self, used: int) -> int:
-        """How wrong an instant can be that was mapped with the offset ``used``."""
+        """Return the maximum error of a timestamp that was converted with ``offset``."""
         return max(abs(self.lo - used), abs(self.hi - used))

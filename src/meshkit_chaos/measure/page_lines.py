@@ -1,11 +1,11 @@
-"""One line of a page of metrics, as Prometheus reads it, in either of the two formats that it asks for.
+"""A parser for single lines of the Prometheus text format and of OpenMetrics.
 
-Takes a line without its line feed; gives its sample, or None for a line that says nothing about a value. Refuses with
-``Garbage`` what Prometheus refuses, and says what is wrong. What it tolerates beyond the formats (blanks in a line, labels
-without a comma between them) is tolerated here. Names may be any text in quotes, as Prometheus 3 has them:
+A line that Prometheus rejects raises ``MalformedLine`` with the reason. What Prometheus tolerates beyond the specifications
+(extra blanks, labels without a comma between them) is tolerated too. Names may be any quoted text, as in Prometheus 3:
 ``{"http.requests","service.name"="a"} 1``.
 
-Formats: https://prometheus.io/docs/instrumenting/exposition_formats and https://prometheus.io/docs/specs/om/open_metrics_spec.
+The formats are specified at https://prometheus.io/docs/instrumenting/exposition_formats and
+https://prometheus.io/docs/specs/om/open_metrics_spec.
 """
 
 from __future__ import annotations
@@ -23,11 +23,11 @@ from meshkit_chaos.promql.series import Labels
 
 
 class Garbage(Exception):
-    """A line that is not in the format; the text says how."""
+    """A line of a metrics page violates the format. The message describes how."""
 
 
 class PageSample(Struct, frozen=True, gc=False):
-    """A sample. ``instant``: when the target says that it was taken, in ms since 1970; None where it does not say."""
+    """One sample of a metrics page. ``instant`` is its own timestamp in Unix ms, or None if it has none."""
 
     name: str
     labels: Labels
@@ -37,9 +37,10 @@ class PageSample(Struct, frozen=True, gc=False):
 
 @dataclass(frozen=True, slots=True, kw_only=True, eq=False)
 class Dialect:
-    """Patterns of whole lines, and of one label with what stands around it.
+    """The regular expressions and options of one exposition format.
 
-    ``head``: a sample's name and labels. ``several_lines``: whether the value of a label may hold a bare line feed.
+    ``metadata`` and ``sample`` match whole lines, and ``label`` matches one label with its separators. The group ``head`` is a
+    sample's name and labels. ``multiline_values`` is true if a label value may contain a literal newline.
     """
 
     says_nothing: re.Pattern[str]
@@ -96,7 +97,7 @@ _PLAIN: Final = {"n": "\n", "\\": "\\", '"': '"'}
 
 
 def read_line(line: str, dialect: Dialect) -> PageSample | None:
-    """Raises Garbage."""
+    """Parse one line of a metrics page; None for a comment, metadata or blank line. Raises MalformedLine."""
     if not line.isascii() and not _is_remark(line) and any("\udc80" <= char <= "\udcff" for char in line):
         raise Garbage("the line is not UTF-8")
     if dialect.says_nothing.fullmatch(line) is not None:
@@ -113,18 +114,22 @@ def read_line(line: str, dialect: Dialect) -> PageSample | None:
 
 
 def _is_remark(line: str) -> bool:
-    """Whether it is a comment that means nothing."""
+    """Return whether a line is a comment other than a ``# HELP`` line."""
     return re.match(r"[ \t]*\#(?![ \t]+HELP[ \t])", line) is not None
 
 
 def _check_unit(line: str) -> None:
+    """Raise MalformedLine if a ``# UNIT`` line names a metric that does not end with that unit."""
     unit = _UNIT.fullmatch(line)
     if unit is not None and unit["unit"] and not unit["name"].endswith(f"_{unit['unit']}"):
         raise Garbage(f"{unit['name']} does not end with its unit")
 
 
 def _number(text: str) -> float:
-    """As Go reads it. Python's float would also take '1_000', and an infinity for a number that is too large."""
+    """Parse a float as Go does. Raises MalformedLine.
+
+    Python's ``float`` would also accept '1_000', and would return infinity for a number that is too large.
+    """
     value = float(text) if _NUMBER.fullmatch(text) else None
     if value is None or (math.isinf(value) and "n" not in text.lower()):
         raise Garbage(f"{text[:80]!r} is not a number")
@@ -132,6 +137,7 @@ def _number(text: str) -> float:
 
 
 def _instant(text: str | None, dialect: Dialect) -> int | None:
+    """Parse a sample's optional timestamp into Unix ms. Raises MalformedLine."""
     if text is None:
         return None
     if not dialect.in_seconds:
@@ -144,7 +150,10 @@ def _instant(text: str | None, dialect: Dialect) -> int | None:
 
 @lru_cache(maxsize=65_536)
 def _name_and_labels(head: str, dialect: Dialect) -> tuple[str, Labels]:
-    """Remembered, because a target repeats them word for word in every round."""
+    """Parse ``name{labels}`` into the metric name and the label set. Raises MalformedLine.
+
+    The result is cached, because a target repeats the same text in every scrape.
+    """
     before, _, inside = head.partition("{")
     name = before.strip(" \t")
     labels: dict[str, str] = {}
@@ -160,12 +169,12 @@ def _name_and_labels(head: str, dialect: Dialect) -> tuple[str, Labels]:
             labels[key] = _plain(value)
     if not name:
         raise Garbage("the line has no metric name")
-    # To PromQL an empty label is an absent one.
+    # PromQL treats an empty label as absent.
     return name, tuple(sorted((key, value) for key, value in {**labels, "__name__": name}.items() if value))
 
 
 def _pairs(inside: str, dialect: Dialect) -> Iterator[re.Match[str]]:
-    """The labels between the braces. One without a value is the metric's name, in quotes."""
+    """Yield a match for each label between the braces. A quoted name without a value is the metric name."""
     place = 0
     while place < len(inside):
         found = dialect.label.match(inside, place)
@@ -178,12 +187,13 @@ def _pairs(inside: str, dialect: Dialect) -> Iterator[re.Match[str]]:
 
 
 def _plain(text: str) -> str:
-    """A name as it is, or what stands between quotes."""
+    """Remove the quotes around a name or value, if any, and resolve its escapes."""
     raw = text[1:-1] if text.startswith('"') else text
     return _ESCAPE.sub(lambda found: _PLAIN.get(found[1], found[0]), raw) if "\\" in raw else raw
 
 
 def _what_is_wrong(line: str) -> str:
+    """Return why a line of a metrics page could not be parsed."""
     if line.lstrip(" \t").startswith("#"):
         return "the comment is malformed"
     if not re.match(rf"{_METRIC}|\{{", line, re.ASCII):

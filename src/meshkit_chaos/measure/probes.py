@@ -1,9 +1,9 @@
-"""Probe every member on a fixed schedule, however long earlier checks take.
+"""Probes that check every member on a fixed schedule, however long earlier checks take.
 
-Each round has these samples for each member: ``probe_success`` (1 or 0), ``probe_duration_seconds``, and ``probe_value`` where
-the check found a number. A member that stalls makes every check that was due meanwhile slow (no coordinated omission).
+Each round has these samples for each member: ``probe_success`` (1 or 0), ``probe_duration_seconds``, and ``probe_value`` if the
+check returned a number. A member that stalls makes every check that was due meanwhile slow (no coordinated omission).
 
-Trouble in the instrument says nothing about a member. The round then lists the member under ``failed``, without samples.
+A failure of the probe itself is no evidence about a member. The round then lists the member under ``failed``, without samples.
 
 While its indicator is bad, a probe runs up to ten times as often, which shows more exactly when the outage ended.
 """
@@ -33,20 +33,24 @@ __all__ = ["CheckResult", "Prober", "RunCheck"]
 
 
 RunCheck = Callable[[str, Check, Duration], Awaitable[CheckResult]]
-"""Checks one member within a time. Answers ``ok=False`` for whatever the member does; raises only where it is broken itself."""
+"""A function that checks one member within a timeout.
+
+It returns ``ok=False`` for any failure of the member, and raises only if the check itself is broken.
+"""
 
 _HASTE: Final = 10
-"""So many times as often at most."""
+"""The maximum factor by which a probe runs more often."""
 _CLOSEST_NS: Final = 50 * 10**6
-"""Closer looks would be felt: a member that does not accept just now has a queue of connections, and clients wait in it too."""
+"""The shortest time between checks. More checks would fill a member's accept queue, in which clients wait too."""
 _HASTENED_CHECKS: Final = 8
-"""So many checks of one member at most are outstanding because the probe runs more often."""
+"""The maximum number of checks of one member that are outstanding because the probe runs more often."""
 
 
 class _Answer(Struct, frozen=True, kw_only=True):
-    """``doubt`` says why the result is unknown. The member took from ``least`` to ``most`` seconds.
+    """The result and timing of one check of one member. ``doubt`` is the reason why the result is unknown, if it is.
 
-    The request left from ``left[0]`` to ``left[1]`` (monotonic ns). ``delay`` names what held it up.
+    The member took between ``least`` and ``most`` seconds. The request was sent between ``left[0]`` and ``left[1]`` (monotonic
+    ns), and ``delay`` names what delayed it.
     """
 
     result: CheckResult = CheckResult(False)
@@ -60,7 +64,7 @@ class _Answer(Struct, frozen=True, kw_only=True):
 
 @dataclass(slots=True)
 class _Pending:
-    """A round whose answers are still coming in."""
+    """A probe round that is still waiting for some members' results."""
 
     tick: int
     start: int
@@ -69,7 +73,7 @@ class _Pending:
 
 
 class Prober:
-    """Open-loop rounds of one probe; given out in the order of their ticks, each once all its answers are in.
+    """An open-loop scheduler of one probe. It emits rounds in tick order, each once all its results have arrived.
 
     With ``timed``, stalls are measured precisely, and each duration is recorded with its bounds.
     """
@@ -105,26 +109,29 @@ class Prober:
 
     @property
     def source(self) -> str:
-        """What its rounds are called: the probe's name."""
+        """The source name of the probe's rounds, which is the probe's name."""
         return self._probe.name
 
     @property
     def skipped(self) -> int:
-        """How many ticks came too late to be asked."""
+        """The number of ticks that were skipped because they would have started too late."""
         return self._ticker.skipped
 
     def hasten(self, *, wanted: bool) -> None:
-        """Ask more often from now on, or as the schedule says. A time-out is no answer: the next check need not wait for it."""
+        """Switch between probing more often and the normal schedule.
+
+        The faster rate is limited by the latest successful response time, but does not wait for checks that time out.
+        """
         self._hastened = wanted
         between = max(self._probe.every.ns // _HASTE, _CLOSEST_NS, self._took, self._probe.timeout.ns // _HASTENED_CHECKS)
         self._ticker.hasten(between if wanted and between < self._probe.every.ns else None)
 
     def stop(self) -> None:
-        """No new round; ``run`` returns once the answers of the last ones are in."""
+        """Start no new round. ``run`` returns once the outstanding results have arrived."""
         self._ticker.stop()
 
     async def run(self) -> None:
-        """Ask round after round until stopped or cancelled; rounds still open when cancelled are dropped."""
+        """Probe all members at every tick until stopped or cancelled. Cancellation drops incomplete rounds."""
         try:
             async with asyncio.TaskGroup() as group:
                 while (tick := await self._ticker.next()) is not None:
@@ -138,12 +145,14 @@ class Prober:
                 task.cancel()
 
     async def _answer(self, pending: _Pending, member: str) -> None:
+        """Check a member for a pending round, then emit the rounds that are complete, in order."""
         pending.answers[member] = await self._ask(member)
         pending.end = max(pending.end, self._clock.monotonic_ns())
         while self._pending and len(self._pending[0].answers) == len(self._members):
             self._emit(self._pending.popleft())
 
     async def _ask(self, member: str) -> _Answer:
+        """Run one check of a member under the probe's timeout, and return its result and timing."""
         running = self._running[member]
         if len(running) >= self._most:
             return _Answer(doubt=f"the probe was not sent: {len(running)} earlier checks are still running")
@@ -180,13 +189,17 @@ class Prober:
         )
 
     async def _checked(self, member: str, stopwatch: Stopwatch) -> CheckResult:
+        """Run the probe's check on a member, and stop the stopwatch when it ends."""
         try:
             return await self._check(member, self._probe.check, self._probe.timeout)
         finally:
             stopwatch.stop()
 
     def _doubt(self, member: str, answer: _Answer) -> str:
-        """A request that left late leaves a gap behind the one before, in which an outage could hide."""
+        """Return why a check's result is unreliable, or an empty string.
+
+        A request that was sent late leaves a gap after the previous one, in which an outage could be missed.
+        """
         if answer.left is None:
             return answer.doubt
         before, self._last_left[member] = self._last_left.get(member), answer.left[0]
@@ -194,6 +207,7 @@ class Prober:
         return answer.doubt or (f"the probe was late: {answer.delay}" if gap else "")
 
     def _emit(self, pending: _Pending) -> None:
+        """Pass a completed round and its samples to ``on_round``."""
         answers = {member: pending.answers[member] for member in self._members}
         doubts = {member: doubt for member, answer in answers.items() if (doubt := self._doubt(member, answer))}
         known = {member: answer for member, answer in answers.items() if member not in doubts}
@@ -214,7 +228,11 @@ class Prober:
         self.hasten(wanted=self._hastened)
 
     def _samples(self, member: str, answer: _Answer, *, served: bool) -> list[Sample]:
-        """``served``: some member succeeded. Where none did, a quick failure is no evidence of a quick system."""
+        """Return the success, duration and value samples of one member's check.
+
+        Unless some member succeeded, a quick failure is no evidence of a fast system, so its upper bound is that of a missing
+        response.
+        """
         success, duration, least, most, value = self._series[member]
         samples = [(success, float(answer.result.ok)), (duration, round(answer.most, 9))]
         if self._timed:
@@ -224,12 +242,13 @@ class Prober:
 
 
 def _series_of(probe: str, member: str) -> tuple[Labels, ...]:
+    """Return the label sets of a member's success, duration, lower bound, upper bound and value series."""
     names = ("probe_success", PROBE_DURATION, PROBE_LEAST_DURATION, PROBE_MOST_DURATION, PROBE_VALUE)
     return tuple(labels_of(name, {"probe": probe, "member": member}) for name in names)
 
 
 def _forget(task: asyncio.Task[CheckResult], running: set[asyncio.Task[CheckResult]]) -> None:
-    """A check ended, perhaps long after its round: free its slot, and take its exception so that nobody reports it as lost."""
+    """Remove a finished check from ``running``, and retrieve its exception so that asyncio does not log it."""
     running.discard(task)
     if not task.cancelled():
         task.exception()

@@ -1,8 +1,8 @@
-"""The HTTP API of Prometheus and its kin, as far as raw samples need it.
+"""A client that fetches raw samples from the HTTP API of Prometheus and compatible servers.
 
-Takes an ``Exchange``; gives what ``SourceApi`` promises. Samples come from instant queries with a range selector: true
-timestamps, no lookback, no limit of 11,000 points. What a flavour needs to keep from giving half an answer is sent with every
-query; what one of them gives all the same (``warnings``, ``isPartial``) is passed on and makes rounds unknown.
+Samples come from instant queries with a range selector, which have true timestamps, no lookback and no limit of 11,000 points.
+Every query includes the parameters that the server's flavour needs to disable partial results. Any remaining sign of a partial
+result (``warnings``, ``isPartial``) is passed on, and makes the rounds unknown.
 """
 
 from __future__ import annotations
@@ -22,17 +22,19 @@ from meshkit_chaos.scenario.metric_sources import Flavour
 _MS: Final = 10**6
 _PARAMETERS: Final[dict[Flavour, dict[str, str]]] = {
     "prometheus": {},
-    # Thanos answers with what it reached, and with averages of five minutes for old data, unless told not to.
+    # By default, Thanos returns partial results, and five-minute averages for old data.
     "thanos": {"partial_response": "false", "max_source_resolution": "0s", "dedup": "true"},
     "mimir": {},
-    # VictoriaMetrics moves "now" back by 30 s unless its cache is left out, and its cluster answers with what it reached.
+    # VictoriaMetrics moves "now" back by 30 s unless its cache is bypassed, and its cluster returns partial results.
     "victoriametrics": {"nocache": "1", "deny_partial_response": "1"},
 }
 _RESOLUTION: Final[dict[Flavour, int]] = {"victoriametrics": 10**9}
-"""VictoriaMetrics cuts the time of a query that names none off to whole seconds."""
+"""The clock precision in ns, by flavour. VictoriaMetrics truncates a query's default time to whole seconds."""
 
 
 class _Envelope(Struct):
+    """The wrapper of every Prometheus API response, with its ``data`` still undecoded."""
+
     status: str
     data: msgspec.Raw = msgspec.Raw(b"null")
     error: str = ""
@@ -42,7 +44,7 @@ class _Envelope(Struct):
 
 
 class PrometheusApi:
-    """``prefix``: where the API stands below the server's address."""
+    """A client for the Prometheus HTTP API. ``prefix`` is the path of the API below the server's URL."""
 
     def __init__(self, exchange: Exchange, *, flavour: Flavour, prefix: str = "/api/v1") -> None:
         self._exchange = exchange
@@ -51,17 +53,17 @@ class PrometheusApi:
 
     @property
     def resolution(self) -> int:
+        """The precision of the server's clock readings, in ns."""
         return _RESOLUTION.get(self._flavour, _MS)
 
     async def introduce(self) -> Introduction | NoAnswer:
+        """Fetch the server's build information, and return its version and range semantics."""
         answer = await self._exchange.ask("GET", f"{self._prefix}/status/buildinfo")
         envelope = _envelope(answer)
         if isinstance(envelope, NoAnswer):
             if isinstance(answer, NoAnswer) and (not answer.final or "status 401" in answer.cause):
                 return answer
-            return _introduction(
-                {}, self._flavour
-            )  # some of the kin have no such page, and some gateways do not let it be asked
+            return _introduction({}, self._flavour)  # some compatible servers lack this endpoint, and some gateways block it
         try:
             found = msgspec.json.decode(envelope.data)
         except UNREADABLE as wrong:
@@ -69,6 +71,7 @@ class PrometheusApi:
         return _introduction(found if isinstance(found, dict) else {}, self._flavour)
 
     async def now(self) -> int | NoAnswer:
+        """Query the server's Unix time, in ns."""
         envelope = await self._query("time()")
         if isinstance(envelope, NoAnswer):
             return envelope
@@ -78,7 +81,10 @@ class PrometheusApi:
             return NoAnswer(cause=f"its time cannot be read: {wrong}")
 
     async def raw(self, selector: str, window: SourceWindow) -> Fetched | NoAnswer:
-        """Borders are whole milliseconds, as the API has them: rounded outwards, and what is outside is left out."""
+        """Fetch the raw samples of a selector in a time window.
+
+        The API uses whole milliseconds, so the window is rounded outwards and samples outside it are dropped.
+        """
         start, end = window.start // _MS, -(-window.end // _MS)
         envelope = await self._query(f"{selector}[{end - start}ms]", time=f"{end // 1000}.{end % 1000:03d}")
         if isinstance(envelope, NoAnswer):
@@ -99,6 +105,7 @@ class PrometheusApi:
         )
 
     async def metric_names(self) -> tuple[str, ...]:
+        """Return all metric names on the server; empty if they cannot be fetched."""
         envelope = _envelope(await self._exchange.ask("GET", f"{self._prefix}/label/{quote('__name__')}/values"))
         if isinstance(envelope, NoAnswer):
             return ()
@@ -108,11 +115,13 @@ class PrometheusApi:
             return ()
 
     async def _query(self, text: str, **more: str) -> _Envelope | NoAnswer:
+        """Send an instant query, and return the decoded response or the failure."""
         form = {"query": text, **more, **_PARAMETERS[self._flavour]}
         return _envelope(await self._exchange.ask("POST", f"{self._prefix}/query", form=form))
 
 
 def _envelope(answer: bytes | NoAnswer) -> _Envelope | NoAnswer:
+    """Decode a Prometheus API response. An invalid body or an error status becomes a ``RequestFailure``."""
     if isinstance(answer, NoAnswer):
         return answer
     try:
@@ -125,12 +134,13 @@ def _envelope(answer: bytes | NoAnswer) -> _Envelope | NoAnswer:
 
 
 def _instant(data: Any) -> int:
-    """What ``time()`` gave: a scalar, or (VictoriaMetrics) a vector of one."""
+    """Convert the result of ``time()`` to ns. It is a scalar, or a one-element vector in VictoriaMetrics."""
     value = data["result"][1] if data["resultType"] == "scalar" else data["result"][0]["value"][1]
     return round(float(value) * 1000) * _MS
 
 
 def _introduction(found: dict[str, Any], flavour: Flavour) -> Introduction:
+    """Derive the server's version, range semantics and configuration warnings from its build information."""
     version = str(found.get("version") or "")
     application = str(found.get("application") or "")
     notes = []
@@ -144,7 +154,10 @@ def _introduction(found: dict[str, Any], flavour: Flavour) -> Introduction:
 
 
 def boundaries_of(version: str, flavour: Flavour) -> RangeBoundaries | None:
-    """Whether a range takes its first instant in: Prometheus 2 does, 3 and VictoriaMetrics do not. None where not known."""
+    """Return whether a server's ranges include their start time, or None if that is unknown.
+
+    They do in Prometheus 2, but not in Prometheus 3 or VictoriaMetrics.
+    """
     if flavour == "victoriametrics":
         return "left-open"
     major = re.match(r"v?(\d+)\.", version)

@@ -1,8 +1,8 @@
-"""How a request leaves this machine: directly, or through the proxy that HTTP_PROXY, HTTPS_PROXY, ALL_PROXY and NO_PROXY name.
+"""Outgoing HTTP clients that honour HTTP_PROXY, HTTPS_PROXY, ALL_PROXY and NO_PROXY.
 
-For whatever is asked elsewhere: channels, trackers, Prometheus, Grafana. Members are always asked directly, for a proxy would
-be measured along with them. Raises ``CannotRun`` where a variable names what cannot be used. No user or password of a proxy
-gets out of here.
+They are used for channels, trackers, Prometheus and Grafana. Members are always contacted directly, because a proxy would
+distort the measurements. Raises ``CannotRun`` if a variable names an unusable proxy. A proxy's user name and password never
+appear in messages.
 """
 
 from __future__ import annotations
@@ -22,7 +22,10 @@ _STANDARD: Final = {"http": 80, "https": 443}
 
 
 def outgoing_client(*, tls: ssl.SSLContext, timeout: httpx2.Timeout | None = None, **more: Any) -> httpx2.AsyncClient:
-    """A client that respects the variables; it follows no redirect, for credentials would go along."""
+    """Create an HTTP client that honours the proxy variables. Raises CannotRun if the proxy is unusable.
+
+    The client does not follow redirects, because they would leak the credentials.
+    """
     try:
         return httpx2.AsyncClient(verify=tls, trust_env=True, follow_redirects=False, timeout=timeout, **more)
     except ImportError as error:
@@ -35,24 +38,24 @@ def outgoing_client(*, tls: ssl.SSLContext, timeout: httpx2.Timeout | None = Non
 
 @dataclass(slots=True)
 class Passage:
-    """How far one request got, as its client traces it. ``proxy``: which one was connected to, where it was one."""
+    """The progress of one HTTP request: whether sending began, and which ``proxy`` it connected to, if any."""
 
     url: httpx2.URL
     begun: bool = field(default=False, init=False)
     proxy: str = field(default="", init=False)
 
     async def trace(self, event: str, info: Mapping[str, Any]) -> None:
-        """To be given as the request's extension ``trace``."""
+        """Record a connection event. Pass this method as the request's ``trace`` extension."""
         if event.endswith("connect_tcp.started"):
             there = (info["host"], info["port"])
             asked = (self.url.raw_host.decode("ascii"), self.url.port or _STANDARD.get(self.url.scheme))
             self.proxy = "" if there == asked else f"{there[0]}:{there[1]}"
         elif event.endswith("send_request_headers.started"):
-            # Asking a proxy for a tunnel sends nothing to whom the request is for.
+            # A CONNECT request to the proxy sends nothing to the destination.
             self.begun = self.begun or info["request"].method != b"CONNECT"
 
     def failed(self, error: httpx2.TransportError, said: str) -> str:
-        """Why there is no connection, in words that name the proxy where there is one. ``said``: the error's own."""
+        """Describe a connection error, and name the proxy if one was used. ``message`` is the error's own text."""
         if "unable to get local issuer certificate" in said and not _has_authorities():
             said = f"{said}; this machine has no trusted certificate authorities: install ca-certificates, or set SSL_CERT_FILE"
         if isinstance(error, httpx2.ProxyError):
@@ -61,6 +64,6 @@ class Passage:
 
 
 def _has_authorities() -> bool:
-    """Whether the system has any, which small images do not."""
+    """Return whether the system has trusted CA certificates, which minimal container images lack."""
     places = ssl.get_default_verify_paths()
     return any(place and Path(place).exists() and (Path(place).is_file() or any(Path(place).iterdir())) for place in places[:2])

@@ -1,7 +1,7 @@
-"""A stretch in which every member was scraped in time, well, and for the same series. Pure.
+"""A fast path for periods in which every member was scraped on time, successfully and with the same series.
 
-Nearly all of a long answer is such. Nothing needs deciding scrape by scrape there, so the same rounds are made from
-columns, in less than half the time.
+Nearly all of a long response is like this. No decisions are needed for single scrapes, so the same rounds are built from
+columns in less than half the time.
 """
 
 from __future__ import annotations
@@ -19,11 +19,14 @@ from meshkit_chaos.journal.rows import Row, Table
 from meshkit_chaos.measure.targets import ScrapeColumns, Targets
 
 FEWEST: Final = 8
-"""For fewer scrapes of a member it does not pay."""
+"""The number of scrapes per member below which the fast path is not worthwhile."""
 
 
 class RegularScrapes(Struct, frozen=True, kw_only=True):
-    """Of one member, in the source's time: when each began, when it was over, and when the one before had begun."""
+    """A sequence of punctual, successful scrapes of one member.
+
+    ``times``, ``ends`` and ``befores`` hold each scrape's start, its end and the start of the previous scrape, in server time.
+    """
 
     last: Row
     columns: ScrapeColumns
@@ -33,16 +36,20 @@ class RegularScrapes(Struct, frozen=True, kw_only=True):
     values: array[float]
 
     def table(self, offset: int) -> Table:
+        """Return the samples as a table, with the clock ``offset`` subtracted from their timestamps."""
         return Table(self.last.header, array("q", [time - offset for time in self.times]), self.values)
 
     def tell(self, targets: Targets) -> None:
-        """Leave the member's target as the last of them does."""
+        """Put the member's scrape target into the state that follows the last of these scrapes."""
         self.columns.targets[0].at = self.befores[-1]
         targets.scraped(self.last, self.columns, since=self.last.time)
 
 
 def regular(rows: Sequence[Row], columns: ScrapeColumns, targets: Targets, *, part: int, until: int) -> RegularScrapes | None:
-    """None where one of them needs a look of its own. ``columns``: of the first row, which tells of one target."""
+    """Return a member's rows in columnar form, or None if any scrape was mistimed, failed or changed its series.
+
+    ``columns`` belongs to the first row, which must report exactly one target.
+    """
     ((up, target),) = columns.ups
     times = [row.time for row in rows]
     befores = [target.at, *times[:-1]]
@@ -59,7 +66,7 @@ def regular(rows: Sequence[Row], columns: ScrapeColumns, targets: Targets, *, pa
 
 
 def spans(members: Sequence[RegularScrapes], *, begin: int, part: int) -> Iterator[tuple[int, int, int]]:
-    """Of each round: the oldest scrape in use, the newest, and when the last of its own was over."""
+    """Yield three times for each round: the oldest scrape in use, the newest scrape, and the end of its scrapes."""
     times = list(chain.from_iterable(one.times for one in members))
     ends = list(chain.from_iterable(one.ends for one in members))
     befores = list(chain.from_iterable(one.befores for one in members))
@@ -70,7 +77,7 @@ def spans(members: Sequence[RegularScrapes], *, begin: int, part: int) -> Iterat
         first = times[cuts[-1]]
         cuts.append(bisect_left(times, first + part - (first - begin) % part, cuts[-1]))
     groups = list(map(slice, cuts, cuts[1:]))
-    # In use is what a later round replaces, and what none does.
+    # A scrape is in use if a later round replaces it, or if no round does.
     replaced = [min(befores[group]) for group in reversed(groups[1:])]
     oldest = list(accumulate(replaced, min, initial=min(one.last.time for one in members)))
     return zip(reversed(oldest), [times[cut - 1] for cut in cuts[1:]], [max(ends[group]) for group in groups], strict=True)

@@ -1,7 +1,8 @@
-"""Rows of one member that wait for their round, and those that had it lately, to tell what is late from what is known. Pure.
+"""A buffer of one member's fetched rows, which removes duplicates and counts late samples.
 
-Takes rows as they are fetched, each fetch oldest first, the same ones again and again. Gives each once, in the order of their
-instants, and the number of samples that came too late to be given. Its work grows with what is fetched, never with what waits.
+Rows arrive oldest first within each fetch, and fetches overlap. Each row is released once, in time order. Recently released
+rows are remembered to distinguish late samples from repeated ones. The cost grows with the fetched rows, not with the buffered
+ones.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ _TIME: Final = attrgetter("time")
 
 
 class RowBuffer:
-    """Instants are the source's own. ``kept``: for how long rows are remembered that had their round, in ns."""
+    """A time-ordered buffer of one member's rows, in server time. Released rows are remembered for ``kept`` ns."""
 
     __slots__ = ("_headers", "_kept", "_late", "_taken", "_waiting")
 
@@ -29,7 +30,7 @@ class RowBuffer:
         self._late: dict[int, Row] = {}
 
     def put(self, several: Sequence[Sequence[Row]]) -> None:
-        """Each list is one of series that were scraped together. What is there already is replaced."""
+        """Merge rows into the buffer, replacing known values. Each batch holds series that were scraped together."""
         first = min(rows[0].time for rows in several)
         overlap: list[Row] = []
         while self._waiting and self._waiting[-1].time >= first:
@@ -44,7 +45,10 @@ class RowBuffer:
         self._waiting.extend(merged[time] for time in sorted(merged))
 
     def put_late(self, rows: Iterable[Row]) -> int:
-        """Rows of intervals that are over; gives how many of their samples were not there in time. Each is counted once."""
+        """Record rows of intervals that were already released, and return how many of their samples are new.
+
+        Each late sample is counted once.
+        """
         late = 0
         known = {row.time: row for row in self._taken} | self._late
         for row in rows:
@@ -56,7 +60,7 @@ class RowBuffer:
         return late
 
     def take_until(self, end: int) -> list[Row]:
-        """Everything before ``end``, which is known from now on."""
+        """Remove and return all buffered rows before the time ``end``."""
         waiting = self._waiting
         rows = []
         while waiting and waiting[0].time < end:
@@ -68,17 +72,18 @@ class RowBuffer:
         return rows
 
     def without(self, names: set[str]) -> None:
-        """Leave out the series of some metrics, however long they have been waiting."""
+        """Remove the series of the named metrics from all buffered rows."""
         kept = (self._reduced(row, names) for row in self._waiting)
         self._waiting = deque(row for row in kept if row.values)
 
     def _reduced(self, row: Row, names: set[str]) -> Row:
+        """Return a copy of a row without the series of the named metrics."""
         places = [place for place, name in enumerate(row.header.names) if name not in names]
         header = self._headers.of(tuple(row.header.labels[place] for place in places))
         return Row(row.time, header, tuple(row.values[place] for place in places))
 
     def _joined(self, before: Row | None, now: Row) -> Row:
-        """Of a series that both have, the later fetched value."""
+        """Merge two rows of the same time. For a series in both, the newer value wins."""
         if before is None or before.header is now.header:
             return now
         values = dict(zip(before.header.labels, before.values, strict=True))

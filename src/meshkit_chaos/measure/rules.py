@@ -1,8 +1,8 @@
-"""Series that no scrape of a member tells the end of: recording rules, and exporters that belong to no member. Pure.
+"""Detection of the end of series that no member's scrape covers: recording rules and unrelated exporters.
 
-Takes their rows; tells which of them are still there at an instant. Raw samples bear no marker where a series ended, and a rule
-may be evaluated less often than members are scraped. So a series has ended when the next evaluation of its rule wrote other
-series without it, or else when it has been silent for much longer than usual.
+Raw samples have no staleness markers, and a rule may be evaluated less often than the members are scraped. So a series has
+ended when the next evaluation of its rule wrote other series without it, or when it has had no sample for much longer than
+usual.
 """
 
 from __future__ import annotations
@@ -19,7 +19,10 @@ _Evaluation = tuple[str, str, int]
 
 
 class Rules:
-    """``every``: the time between two scrapes, in ns: none is missed sooner."""
+    """A tracker of which series of recording rules and unrelated exporters are still live.
+
+    ``every`` is the scrape interval in ns, which is the shortest spacing that is expected of a series.
+    """
 
     def __init__(self, headers: Headers, *, every: int) -> None:
         self._headers, self._every = headers, every
@@ -31,11 +34,11 @@ class Rules:
         self._until = 0
 
     def take(self, row: Row) -> None:
-        """Rows come in the order of their instants."""
+        """Record the samples of a row. Rows must arrive in time order."""
         for labels in row.header.labels:
             before = self._last.get(labels)
             newest = _LOOKBACK if before is None else max(row.time - before, self._every)
-            spacing = min(newest, self._spacing.get(labels, _LOOKBACK))  # the newest one may span a gap
+            spacing = min(newest, self._spacing.get(labels, _LOOKBACK))  # the newest spacing may span a gap
             if before is not None and is_rule(label(labels, "__name__")):
                 self._superseded.add(_evaluation(labels, before))
             self._last[labels], self._spacing[labels] = row.time, newest
@@ -43,7 +46,7 @@ class Rules:
         self._until = 0
 
     def there(self, now: int) -> tuple[Header, ...]:
-        """The series that have not ended."""
+        """Return the headers of the series that have not ended at ``now``."""
         if now >= self._until:
             self._ends = {
                 labels: end
@@ -57,4 +60,5 @@ class Rules:
 
 
 def _evaluation(labels: Labels, at: int) -> _Evaluation:
+    """Return the key of the rule evaluation that wrote a sample: its metric name, alert name and time."""
     return label(labels, "__name__"), label(labels, "alertname"), at

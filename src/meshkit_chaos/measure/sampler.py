@@ -1,7 +1,7 @@
-"""Everything that is sampled during a run, as one object: scrapes and probes go in, a live record comes out.
+"""The sampler of a run, which runs all scrapes and probes and records their samples.
 
-Takes the indicators (their queries say which metrics are kept, they bring the probes), the members' addresses and the
-function that runs a check. Runs until stopped; tells followers of every round once it is recorded.
+The indicators determine which metrics are kept and which probes run. Subscribers are notified of every round once it is
+recorded.
 """
 
 from __future__ import annotations
@@ -35,12 +35,16 @@ from meshkit_chaos.scenario.metric_sources import TlsFiles
 from meshkit_chaos.slo import CommandCheck, Duration, Indicator, Probe
 
 _LOOKS: Final = frozenset(4**power for power in range(1, 12))
-"""After so many rounds it is looked for names that are spelt otherwise: some metrics come with their first event."""
+"""The rounds after which to search for misspelled metric names. Some metrics appear only with their first event."""
 _PLAIN_NAME: Final = re.compile(r"[a-zA-Z_:][a-zA-Z0-9_:]*")
-"""What every version of Prometheus takes for a name."""
+"""A metric or label name that is valid in every version of Prometheus."""
 
 
 def _check_of(probe: Probe, check: RunCheck, check_from: Callable[[str], RunCheck] | None) -> RunCheck:
+    """Return the function that runs a probe's checks: from the client that the probe names, or else ``check``.
+
+    Raises ValueError if the probe names a client and ``check_from`` is None.
+    """
     if not probe.asked_from:
         return check
     if check_from is None:
@@ -49,11 +53,13 @@ def _check_of(probe: Probe, check: RunCheck, check_from: Callable[[str], RunChec
 
 
 class Sampler:
-    """``every`` and ``timeout`` are of the scrapes (a time-out over the interval is cut to it); a probe has its own.
+    """The coordinator of all scrapes, probes and machine samples of one run.
 
-    A ``client`` that is given is left open; ``tls`` is for one that is made. With ``external``, a server that scrapes the
-    members takes our place. ``machine``: what is recorded of where the members run. ``check_from``: what checks from a client's
-    place, for probes that ask so. ``check_for`` replaces both, for an environment that answers each probe by its name.
+    ``every`` and ``timeout`` apply to scrapes, and the timeout is capped at the interval. Probes have their own. A given
+    ``client`` is left open, and ``tls`` applies only if the sampler creates the client. With ``external``, samples come from a
+    metrics server instead of direct scrapes. ``machine`` supplies the load of the members' host. ``check_from`` runs the checks
+    of probes that name a client. ``check_for`` replaces both ``check`` and ``check_from``, for an environment that handles each
+    probe by name.
     """
 
     def __init__(
@@ -92,7 +98,7 @@ class Sampler:
         ]
         by_name = {probe.name: probe for probe in probes}
         ranges = [query for text, query in self._queries.items() if "[" in text]
-        # An average would lean to the time in which more was asked, and commands are dear.
+        # Extra samples would bias averages over a range, and commands are expensive.
         self._steady = {source for query in ranges for source in sources_of(query, by_name)}
         self._steady |= {probe.name for probe in probes if isinstance(probe.check, CommandCheck)}
         self._external, self._annotator = external, annotator
@@ -109,17 +115,17 @@ class Sampler:
         self._stopped = False
 
     def follow(self, listener: Callable[[Round], None]) -> None:
-        """Be told of every round from now on, once it is recorded; rounds of one source come in the order of their ticks."""
+        """Call ``listener`` with every future round once it is recorded. Rounds of one source arrive in tick order."""
         self._followers.append(listener)
 
     def tell(self, listener: Callable[[ev.AnyEvent], object]) -> None:
-        """Be told of what a source says about itself, from its beginning."""
+        """Call ``listener`` with every past and future journal event of the sources, such as warnings."""
         self._listeners.append(listener)
         for event in self._notes:
             listener(event)
 
     async def run(self) -> None:
-        """Sample until stopped or cancelled. Raises only for errors of ours, or CannotRun where a source cannot be opened."""
+        """Sample until stopped or cancelled. Raises CannotRun if a source cannot be opened, or else only internal errors."""
         async with AsyncExitStack() as stack:
             if not self._stopped:
                 await self._open(stack)
@@ -128,6 +134,7 @@ class Sampler:
                 group.create_task(source.run())
 
     async def _open(self, stack: AsyncExitStack) -> None:
+        """Connect to the external metrics server, or else create the scraper."""
         if self._external is not None:
             opened = self._external.open(self._scraped, on_round=self._on_timed_round, note=self._noted)
             self._source = await stack.enter_async_context(opened)
@@ -138,28 +145,28 @@ class Sampler:
             self._scraper = self._make_scraper(client)
 
     def _sources(self) -> list[Scraper | ExternalSource | Prober | Annotator | Witness]:
-        """Whatever runs until it is stopped."""
+        """Return the scraper, probers and other components that run until they are stopped."""
         sources = (self._source, self._scraper, *self._probers, self._annotator, self._witness)
         return [one for one in sources if one is not None]
 
     def stop(self) -> None:
-        """Begin no further round; ``run`` returns once those under way are complete (a time-out at most)."""
+        """Start no new round. ``run`` returns once the current rounds are complete, which takes one timeout at most."""
         self._stopped = True
         for source in self._sources():
             source.stop()
 
     @property
     def skipped(self) -> dict[str, int]:
-        """Ticks by source that came too late to be asked: the runner was short of time."""
+        """The number of ticks, by source, that were skipped because the runner was late."""
         probed = {prober.source: prober.skipped for prober in self._probers}
         return probed if self._scraper is None else {SCRAPE: self._scraper.skipped, **probed}
 
     def trouble(self, source: str) -> str:
-        """What keeps a source from giving rounds just now; empty where nothing is known to."""
+        """Return why a source currently produces no rounds, or an empty string if no problem is known."""
         return self._source.trouble if self._source is not None and source == SCRAPE else ""
 
     def hasten(self, source: str, *, wanted: bool) -> None:
-        """Ask a probe more often for a while, if it may be."""
+        """Switch the probe ``source`` between a faster rate and its normal one, unless its rate must stay fixed."""
         for prober in self._probers:
             if prober.source == source and source not in self._steady:
                 prober.hasten(wanted=wanted)
@@ -177,6 +184,7 @@ class Sampler:
         )
 
     def _on_round(self, round_: Round, samples: MemberSamples) -> None:
+        """Record a round and notify the subscribers."""
         self.recorder.add(round_, samples)
         if round_.source == SCRAPE:
             self._scrapes += 1
@@ -186,25 +194,27 @@ class Sampler:
             listener(round_)
 
     def _miss(self) -> None:
-        """Say which metrics members export under another spelling: a query for the wrong one never sees anything."""
+        """Report queried metrics that the members export under a similar name, because such queries match nothing."""
         for name, near in self._wanted.spelt_otherwise().items():
             if name not in self._missed:
                 self._missed.add(name)
                 self._noted(ev.MetricMissing(source=SCRAPE, metric=name, near=near))
 
     def _on_timed_round(self, round_: Round, samples: Mapping[str, Timed]) -> None:
+        """Record a round of an external server, whose samples have their own timestamps, and notify the subscribers."""
         self.recorder.add_timed(round_, samples)
         for listener in self._followers:
             listener(round_)
 
     def _noted(self, event: ev.AnyEvent) -> None:
+        """Store a journal event and pass it to the subscribers."""
         self._notes.append(event)
         for listener in self._listeners:
             listener(event)
 
 
 def wanted_by(queries: Iterable[Query]) -> Wanted:
-    """The metrics that queries read; everything, where one of them selects by other labels than the name."""
+    """Return a filter for the metrics that the queries read. It keeps everything if a selector names no metric."""
     several = tuple(queries)
     selectors = [selector for query in several for selector in query.selectors]
     any_names = any(not _PLAIN_NAME.fullmatch(name) for query in several for name in names_in(query))
@@ -214,7 +224,10 @@ def wanted_by(queries: Iterable[Query]) -> Wanted:
 
 
 def probes_of(indicators: Iterable[Indicator]) -> tuple[Probe, ...]:
-    """Each probe once. Raises ValueError where two different ones share a name, or one is called as the scrapes are."""
+    """Return the distinct probes of the indicators.
+
+    Raises ValueError if two different probes share a name, or if a probe is named ``scrape``.
+    """
     probes: dict[str, Probe] = {}
     for probe in (indicator.probe for indicator in indicators if indicator.probe is not None):
         if probe.name == SCRAPE or probes.setdefault(probe.name, probe) != probe:

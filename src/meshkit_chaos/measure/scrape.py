@@ -1,9 +1,9 @@
-"""Scrapes all members at once, in rounds on a fixed schedule.
+"""A scraper that fetches all members' metrics concurrently, in rounds on a fixed schedule.
 
-Takes the members' addresses and the wanted names; gives each round with every member's samples, labelled as Prometheus would
-(``instance`` and ``member``; what the target itself calls so becomes ``exported_…``), and ``up`` 1 or 0. A page with a
-problem gives nothing but the cause: half a page is not evidence. A sample with a timestamp of its own is recorded with its
-age: exporters may answer from a cache. Refuses a time-out longer than the interval.
+Samples get the labels ``instance`` and ``member``, and a target's own labels of these names become ``exported_…``, as in
+Prometheus. Each member gets an ``up`` sample of 1 or 0. A page with any problem yields only the cause, because a partial page
+is not evidence. A sample with its own timestamp is recorded with its age, because exporters may respond from a cache. The
+timeout must not exceed the interval.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ OnRound = Callable[[Round, MemberSamples], None]
 
 
 class Scraper:
-    """Open-loop rounds: a round is asked at its tick however long the one before took."""
+    """An open-loop scraper of all members: each round starts at its tick, however long the previous one took."""
 
     def __init__(
         self,
@@ -51,25 +51,26 @@ class Scraper:
         self._targets, self._wanted, self._client = targets, wanted, client
         self._timeout, self._largest = timeout, largest_page
         self._clock, self._on_round = clock, on_round
-        # Time runs out at tick + time-out, so a round never runs into the next one. A late start eats from it; beyond half of
-        # it a slow answer would be our fault and not the member's, so such a round is not asked at all.
+        # The deadline is tick + timeout, so rounds never overlap. A late start shortens the time left. With less than half
+        # left, a timeout would be the runner's fault and not the member's, so the round is skipped.
         self._ticker = Ticker(every=every, grace=Duration(timeout.ns // 2), clock=clock)
 
     @property
     def skipped(self) -> int:
-        """How many ticks came too late to be asked."""
+        """The number of ticks that were skipped because they would have started too late."""
         return self._ticker.skipped
 
     def stop(self) -> None:
-        """Let the round under way end, then return from ``run``."""
+        """Make ``run`` return once the current round is complete."""
         self._ticker.stop()
 
     async def run(self) -> None:
-        """Ask round after round until stopped or cancelled."""
+        """Scrape all members at every tick until stopped or cancelled."""
         while (tick := await self._ticker.next()) is not None:
             self._on_round(*await self._round(tick))
 
     async def _round(self, tick: int) -> tuple[Round, dict[str, list[Sample]]]:
+        """Scrape all members once, and return the round with each member's samples."""
         start = max(tick, self._clock.monotonic_ns())
         within = Duration(tick + self._timeout.ns - start)
         targets = dict(self._targets)
@@ -78,7 +79,7 @@ class Scraper:
         failed: dict[str, str] = {}
         samples: dict[str, list[Sample]] = {}
         since_1970 = self._clock.wall_ns() - self._clock.monotonic_ns()
-        # Read only now: reading while others are still answering would hold their answers up.
+        # Parse only after all responses have arrived, because parsing would delay the outstanding ones.
         for member, page in zip(targets, pages, strict=True):
             found = self._read(page, member)
             if isinstance(found, str):
@@ -102,13 +103,13 @@ class Scraper:
         ), samples
 
     async def _fetch(self, url: str, *, within: Duration, start: int) -> Page | NoPage:
-        """The delay of a page counts from the ``start`` of its round."""
+        """Fetch one metrics page. Its ``delay`` includes the time since the ``start`` of the round."""
         waited = max(0, self._clock.monotonic_ns() - start)
         page = await fetch(self._client, url, within=within, largest=self._largest, any_names=self._wanted.any_names)
         return structs.replace(page, delay=page.delay + waited) if isinstance(page, Page) else page
 
     def _read(self, page: Page | NoPage, member: str) -> Parsed | str:
-        """What is on the page, or why it has nothing to give."""
+        """Return the parsed page, or the reason why the scrape has no usable samples."""
         if isinstance(page, NoPage):
             return page.cause
         parsed = parse(page.body, self._wanted, openmetrics=page.openmetrics, whole=page.whole, target=member)
@@ -119,5 +120,5 @@ class Scraper:
 
 
 def _ages(page: Parsed, *, member: str, at_ns: int) -> list[Sample]:
-    """The age at the Unix time ``at_ns`` of each sample that carries a timestamp."""
+    """Return the age, at the Unix time ``at_ns``, of each sample that has its own timestamp."""
     return [(age_labels(with_target(labels, member)), (at_ns - ms * _MS) / 10**9) for labels, ms in page.instants.items()]

@@ -1,7 +1,7 @@
-"""Which raw samples to ask a source for: the selectors of queries as PromQL, and windows in pieces. Pure.
+"""Construction of the PromQL selectors and time windows with which raw samples are fetched from a server.
 
-Takes parsed queries and the label that tells members apart; gives selector texts. Matchers on ``member`` are left out, because
-that label is ours: the source gives more, and the evaluation picks.
+Matchers on ``member`` are omitted, because the server does not have that label. The server returns more series than needed, and
+the evaluation filters them.
 """
 
 from __future__ import annotations
@@ -16,11 +16,11 @@ from meshkit_chaos.promql.label_view import RECORDED_LABELS
 
 _HEALTH: Final = '__name__=~"up|scrape_duration_seconds"'
 _PLAIN: Final = re.compile(r"[a-zA-Z_:][a-zA-Z0-9_:]*")
-"""A name that every version of Prometheus reads without quotes."""
+"""A name that every version of Prometheus accepts without quotes."""
 
 
 def selecting(text: str) -> tuple[Matcher, ...]:
-    """The matchers of a selector that a document gives for every query, with its braces or without. Raises PromQLError."""
+    """Parse the environment file's ``select`` option, with or without braces, into matchers. Raises PromQLError."""
     if not text:
         return ()
     query = parse(text if text.strip().startswith("{") else f"{{{text}}}")
@@ -33,9 +33,10 @@ def selecting(text: str) -> tuple[Matcher, ...]:
 def selectors_of(
     queries: Iterable[Query], *, label: str, members: Mapping[str, str], select: tuple[Matcher, ...] = ()
 ) -> tuple[str, ...]:
-    """Each selector once, without ranges and offsets. One that would mean the whole server means the members only.
+    """Return the distinct selectors to fetch for the queries, without ranges and offsets.
 
-    ``select``: matchers that hold for every one.
+    A selector that would match the whole server is restricted to the members. The ``select`` matchers are added to every
+    selector.
     """
     ours = f"{{{_joined([_any_member(label, members), *map(_matcher_text, select)])}}}"
     texts = (selector_text(selector, select) for query in queries for selector in query.selectors)
@@ -43,7 +44,7 @@ def selectors_of(
 
 
 def selector_text(selector: Selector, select: tuple[Matcher, ...] = ()) -> str:
-    """A selector as the source is asked for it; empty where it would be asked for everything."""
+    """Format a selector for the server, with the ``select`` matchers added; empty if it would match everything."""
     matchers = sent_matchers(selector)
     if not matchers and not selector.metric:
         return ""
@@ -55,12 +56,12 @@ def selector_text(selector: Selector, select: tuple[Matcher, ...] = ()) -> str:
 
 
 def sent_matchers(selector: Selector) -> tuple[Matcher, ...]:
-    """The matchers that the source applies."""
+    """Return the matchers of a selector that the server applies, which excludes those on member labels."""
     return tuple(one for one in selector.matchers if one.name not in RECORDED_LABELS and not _names_metric(one, selector))
 
 
 def members_selector(metric: str, label: str, members: Mapping[str, str]) -> str:
-    """All series of a metric that bear a member's name."""
+    """Return a selector for all series of a metric whose ``label`` identifies a member."""
     return f"{{{_joined([f'__name__={quoted(metric)}', _any_member(label, members)])}}}"
 
 
@@ -69,6 +70,7 @@ def _joined(matchers: Iterable[str]) -> str:
 
 
 def _names_metric(matcher: Matcher, selector: Selector) -> bool:
+    """Return whether a matcher only restates the selector's metric name."""
     return matcher.name == "__name__" and matcher.op == "=" and matcher.value == selector.metric
 
 
@@ -84,12 +86,12 @@ def quoted(text: str) -> str:
 
 
 def health_selector(label: str, members: Mapping[str, str], select: tuple[Matcher, ...] = ()) -> str:
-    """Of every member whether its scrapes succeeded, and how long they took; ``members``: label value → member."""
+    """Return a selector for every member's ``up`` and scrape duration. ``members`` maps label values to members."""
     return f"{{{_joined([_HEALTH, _any_member(label, members), *map(_matcher_text, select)])}}}"
 
 
 def common_health_selector(places: Iterable[tuple[str, str]], select: tuple[Matcher, ...]) -> str:
-    """The same of targets by job and instance; empty where there are none."""
+    """Return a selector for the ``up`` and scrape duration of (job, instance) targets; empty if there are none."""
     jobs, instances = ({re.escape(place[part]) for place in places} for part in (0, 1))
     if not jobs:
         return ""
@@ -98,11 +100,12 @@ def common_health_selector(places: Iterable[tuple[str, str]], select: tuple[Matc
 
 
 def _any_member(label: str, members: Mapping[str, str]) -> str:
+    """Return a regular expression matcher that accepts the label value of any member."""
     return f"{label}=~{quoted('|'.join(re.escape(value) for value in sorted(members)))}"
 
 
 def pieces(window: SourceWindow, longest: int) -> Iterator[SourceWindow]:
-    """The window in pieces that follow one another without gap or overlap, none longer than ``longest`` ns."""
+    """Split a time window into consecutive windows of at most ``max_ns``."""
     start = window.start
     while start < window.end:
         end = min(window.end, start + longest)
@@ -111,9 +114,10 @@ def pieces(window: SourceWindow, longest: int) -> Iterator[SourceWindow]:
 
 
 def past_of(query: Query) -> int:
-    """How far before the first round samples matter, in ns: the windows of the query, and the lookback for a recording rule,
+    """Return how far before the first round a query needs samples, in ns.
 
-    which may be evaluated less often than members are scraped. Prometheus reserves the colon for their names.
+    That covers its ranges, and the lookback if it reads a recording rule (a name with a colon), which may be evaluated less
+    often than the members are scraped.
     """
     ruled = any(":" in name for name in query.metric_names)
     return reach_ns(query) if ruled or any(range_windows(query)) else 0

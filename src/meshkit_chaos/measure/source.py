@@ -1,6 +1,6 @@
-"""What a source of metrics that others scraped must be able to answer, and how its answers look. Types only.
+"""The interface of an external metrics server, and the types of its responses.
 
-Instants are nanoseconds of the source's own clock since 1970: only ``offset`` turns them into ours.
+All times are Unix ns on the server's own clock. ``clock_offset`` converts them to local time.
 """
 
 from __future__ import annotations
@@ -16,19 +16,19 @@ from meshkit_chaos.slo import Duration
 
 RangeBoundaries = Literal["left-open", "closed"]
 UNREADABLE: Final = (msgspec.MsgspecError, ValueError, RecursionError, OverflowError)
-"""What reading an answer raises, whatever is in it: not JSON, not UTF-8, nested without end, a number beyond all bounds."""
+"""The errors that decoding a response can raise: invalid JSON or UTF-8, excessive nesting, or a huge number."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SourceWindow:
-    """From after ``start`` to ``end``."""
+    """A time range on the server's clock, in ns. It excludes ``start`` and includes ``end``."""
 
     start: int
     end: int
 
 
 class RawSeries(msgspec.Struct, frozen=True):
-    """The samples of one series as they were scraped: oldest first, true times, no staleness markers."""
+    """The samples of one series as they were scraped: oldest first, with true timestamps and no staleness markers."""
 
     labels: Labels
     times: tuple[int, ...]
@@ -37,7 +37,7 @@ class RawSeries(msgspec.Struct, frozen=True):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Fetched:
-    """``warnings`` say that something may be missing; ``infos`` that something looks odd."""
+    """The series that a server returned. ``warnings`` mean that data may be missing, and ``infos`` are only notices."""
 
     series: tuple[RawSeries, ...] = ()
     warnings: tuple[str, ...] = ()
@@ -46,9 +46,10 @@ class Fetched:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NoAnswer:
-    """Why there is none, as a phrase. ``wait``: how long the source wants to be left alone; None where it did not say.
+    """The reason why a request to a metrics server failed.
 
-    ``final``: asking again is no use (it refused us, or the question).
+    ``wait`` is the delay that the server requested before a retry, if any. ``final`` is true if a retry is useless, because the
+    server rejected the credentials or the query.
     """
 
     cause: str
@@ -58,7 +59,7 @@ class NoAnswer:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Introduction:
-    """What a source says that it is. ``notes``: what does not fit the environment's description."""
+    """A metrics server's version and range semantics. ``notes`` lists mismatches with the environment file."""
 
     version: str
     range_boundaries: RangeBoundaries
@@ -66,23 +67,25 @@ class Introduction:
 
 
 class SourceApi(Protocol):
-    """Asks a source. Nothing here raises but for errors of ours."""
+    """A client for an external metrics server. Failures are returned as values, and only internal errors raise."""
 
-    async def introduce(self) -> Introduction | NoAnswer: ...
+    async def introduce(self) -> Introduction | NoAnswer:
+        """Return the server's version and range semantics."""
+        ...
 
     async def now(self) -> int | NoAnswer:
-        """Its clock, cut off to ``resolution``."""
+        """Return the server's Unix time in ns, truncated to ``resolution``."""
         ...
 
     @property
     def resolution(self) -> int:
-        """How finely it tells its time, in ns."""
+        """The precision of the server's clock readings, in ns."""
         ...
 
     async def raw(self, selector: str, window: SourceWindow) -> Fetched | NoAnswer:
-        """The raw samples that a selector (without a range) means."""
+        """Return the raw samples in a time window for a selector, which must not have a range."""
         ...
 
     async def metric_names(self) -> tuple[str, ...]:
-        """Every name it knows; empty where it does not tell."""
+        """Return all metric names on the server; empty if they cannot be fetched."""
         ...

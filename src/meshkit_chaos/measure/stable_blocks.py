@@ -1,8 +1,8 @@
-"""Cut the unchanged, unwanted parts out of a metrics page before it is split into lines.
+"""A cache that removes unchanged, unwanted blocks from a metrics page before it is split into lines.
 
 Nine lines in ten of a typical page are the same in every scrape. Comparing a block of them with a copy is several times cheaper
-than decoding, splitting and looking up each line. Only whole lines that are known to be valid and unwanted are ever cut, so the
-blocks affect the speed and never the result.
+than decoding, splitting and looking up each line. Only whole lines that are known to be valid and unwanted are removed, so the
+cache affects the speed and never the result.
 """
 
 from __future__ import annotations
@@ -13,14 +13,14 @@ from typing import Final
 
 _FEWEST_LINES: Final = 3
 _MOST_LINES: Final = 64
-"""One changed value makes its whole block useless until the blocks are learnt again."""
+"""The maximum size of a block. One changed value makes its whole block useless until the blocks are rebuilt."""
 _PREFIX: Final = 96
 _GROWTH: Final = 1.25
 _PAGES_BETWEEN_LEARNING: Final = 16
 
 
 class StableBlocks:
-    """The blocks of one target's page, in order. Each starts and ends with a line feed."""
+    """The unchanging, unwanted blocks of one target's metrics page, in order. Each starts and ends with a newline."""
 
     def __init__(self) -> None:
         self._blocks: list[tuple[bytes, bytes]] = []
@@ -28,7 +28,7 @@ class StableBlocks:
         self._pages_to_wait = 1
 
     def without_blocks(self, page: bytes) -> bytes:
-        """The page without those blocks that it still has."""
+        """Return the page without the cached blocks that it still contains."""
         kept, place = [], 0
         for prefix, block in self._blocks:
             start = page.find(prefix, place)
@@ -43,11 +43,11 @@ class StableBlocks:
 
     @property
     def outdated(self) -> bool:
-        """Whether the last page left so much more than expected that learning again pays off."""
+        """Whether so much of the last page remained after stripping that rebuilding the blocks is worthwhile."""
         return self._pages_to_wait < 0 and self._rest > _GROWTH * self._learnt_rest
 
     def learn(self, page: bytes, is_stable: Callable[[str], bool]) -> None:
-        """``is_stable`` must accept only lines that are valid and unwanted."""
+        """Rebuild the blocks from the stable lines of a page. ``is_stable`` must accept only valid, unwanted lines."""
         lines = page.decode(errors="surrogateescape").split("\n")[1:-1]
         runs = (list(run) for stable, run in groupby(lines, key=is_stable) if stable)
         parts = (run[start : start + _MOST_LINES] for run in runs for start in range(0, len(run), _MOST_LINES))

@@ -1,4 +1,4 @@
-"""The labels that a scrape adds to a member's samples. Pure."""
+"""The target labels (``instance`` and ``member``) and the ``up`` series that a scrape adds to a member's samples."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from meshkit_chaos.promql.series import Labels, labels_of
 
 
 def labelled(samples: Sequence[Sample], *, member: str, is_up: bool) -> list[Sample]:
-    """A member's samples under its own labels, and ``up``. A target that exports that very series does not overrule us."""
+    """Add the target labels to a member's samples, and append its ``up`` sample, which replaces an exported one."""
     mine = up_labels(member)
     own = [(with_target(labels, member), value) for labels, value in samples]
     return [*(sample for sample in own if sample[0] != mine), (mine, 1.0 if is_up else 0.0)]
@@ -18,13 +18,13 @@ def labelled(samples: Sequence[Sample], *, member: str, is_up: bool) -> list[Sam
 
 @lru_cache(maxsize=1024)
 def up_labels(member: str) -> Labels:
-    """The series that says whether a member's scrape gave something usable."""
+    """Return the labels of the ``up`` series, which shows whether a member's scrape succeeded."""
     return labels_of("up", {"instance": member, "member": member})
 
 
 @lru_cache(maxsize=65_536)
 def with_target(labels: Labels, member: str) -> Labels:
-    """Add ``instance`` and ``member``; the target's own labels of these names move out of the way."""
+    """Add the ``instance`` and ``member`` labels. Existing labels of these names get the prefix ``exported_``."""
     moved = dict(labels)
     for name in ("instance", "member"):
         if name in moved:

@@ -1,10 +1,11 @@
-"""What is scraped for the members, and how the last scrape of each went. Pure.
+"""The scrape targets that an external server has for the members, and the status of their latest scrapes.
 
-Takes rows of samples in the order of their instants; tells of each member whether its metrics can be had, and since when the
-values are that are in use. A target is known by the labels of its ``up``. Of several with one member's name, only those count
-whose job has the metrics that are read: another exporter on the same host says nothing of the mesh, nor does a
-namesake whose series no query selects. Members without a target of
-their own (several behind one, told apart by a label of their series) are what their common one is.
+Rows of samples arrive in time order. They determine whether each member's metrics are available, and how old its current values
+are. A target is identified by the labels of its ``up`` series.
+
+If several targets have one member's name, only those whose job exports the queried metrics count. Another exporter on the same
+host is no evidence about the system under test, nor is a target of the same name whose series no query selects. Members without
+their own target (several behind one exporter, distinguished by a label) have the status of their shared target.
 """
 
 from __future__ import annotations
@@ -24,17 +25,18 @@ UP: Final = "up"
 TOOK: Final = "scrape_duration_seconds"
 ABOUT_SCRAPES: Final = frozenset({UP, TOOK})
 COMMON: Final = ""
-"""Whose targets are that stand for several members."""
+"""The placeholder member name for targets that serve several members."""
 NEVER: Final = -(2**63)
 _LATE: Final = 1.5
-"""After so many intervals without a scrape, a target is missing."""
+"""The number of intervals without a scrape after which a target counts as missing."""
 
 
 @dataclass(slots=True, eq=False)
 class Standing:
-    """How a member or a target stands. ``since``: the oldest instant of a sample in use; ``at``: its last scrape.
+    """The status of the latest scrape of a member or target.
 
-    ``well``: whether it gave all its metrics. ``until``: how long this holds without another scrape.
+    ``since`` is the oldest timestamp of a sample in use, and ``at`` is the time of the scrape. ``succeeded`` is true if all
+    metrics were returned. The status is valid ``until`` that time unless there is another scrape.
     """
 
     since: int = 0
@@ -45,7 +47,10 @@ class Standing:
 
 @dataclass(slots=True, eq=False, kw_only=True)
 class ScrapeTarget(Standing):
-    """``ended``: when its last scrape was over. ``labels``: those of its ``up``, without the name."""
+    """One scrape target of an external server, with its status.
+
+    ``ended`` is when its last scrape finished. ``labels`` are those of its ``up`` series, without the metric name.
+    """
 
     job: str
     labels: frozenset[tuple[str, str]]
@@ -53,7 +58,7 @@ class ScrapeTarget(Standing):
 
 
 class ScrapeColumns(Struct, frozen=True):
-    """What rows of a header tell of: which targets, at which places; where, how long the scrape took."""
+    """The targets that a row reports on, with the column indexes of their ``up`` and scrape duration (``tooks``)."""
 
     targets: tuple[ScrapeTarget, ...]
     ups: tuple[tuple[int, ScrapeTarget], ...]
@@ -61,7 +66,10 @@ class ScrapeColumns(Struct, frozen=True):
 
 
 class Targets:
-    """Those of one mesh. ``every``: the time between two scrapes, in ns; ``spacings``: what it lately was."""
+    """The scrape targets of all members, with their status.
+
+    ``every`` is the configured scrape interval in ns, and ``spacings`` holds the recently observed intervals.
+    """
 
     def __init__(self, members: Collection[str], *, every: int, optional: Collection[str] = ()) -> None:
         self._every, self._optional = every, optional
@@ -79,7 +87,7 @@ class Targets:
         self._places: set[tuple[str, str]] = set()
 
     def learn(self, name: str, labels: Labels) -> None:
-        """Of a series that a member exports: the job that has it is the mesh's."""
+        """Register a series that a member exports, which marks its job as part of the system under test."""
         if name == UP:
             self._has_ups = True
         if name not in ABOUT_SCRAPES:
@@ -90,18 +98,18 @@ class Targets:
 
     @property
     def common_places(self) -> tuple[tuple[str, str], ...]:
-        """Job and instance of what has series of members none of which has a target of its own."""
+        """The job and instance of the targets that export members' series; empty if any member has its own target."""
         return () if self._has_ups else tuple(sorted(self._places))
 
     def is_expected(self, member: str) -> bool:
-        """Whether it is a gap in the data if a member is not scraped."""
+        """Return whether a missing scrape of the member is a gap in the data."""
         return member not in self._optional or self.has_own(member) or member in self._series
 
     def has_own(self, member: str) -> bool:
         return bool(self._known[member])
 
     def of(self, header: Header, member: str) -> ScrapeColumns:
-        """The targets that rows of a header tell of."""
+        """Return the targets that rows with this header report on, and register those that are new."""
         sight = self._sights.get((member, header))
         if sight is None:
             if len(self._sights) >= MOST_HEADERS:
@@ -117,7 +125,7 @@ class Targets:
         return sight
 
     def scraped(self, row: Row, columns: ScrapeColumns, *, since: int) -> None:
-        """Take in the scrapes that a row tells of. ``since``: the oldest instant that their samples bear."""
+        """Update the status of the targets that a row reports on. ``since`` is the oldest timestamp of their samples."""
         time, took = row.time, 0
         for place in columns.tooks:
             lasted = self.lasted(row.values[place])
@@ -126,19 +134,20 @@ class Targets:
             if target.at >= 0:
                 self.spacings.append(time - target.at)
             target.at, target.since, target.well = time, since, row.values[place] == 1.0
-            # A sample bears the instant at which its scrape began; the value is of some moment until its end.
+            # A sample's timestamp is the start of its scrape, but its value may be from any time up to the end.
             target.ended, target.until = time + took, time + self.patience
 
     def lasted(self, seconds: float) -> int:
-        """A scrape's duration in ns. What cannot be counts as a whole interval: its time-out is no longer than that."""
+        """Convert a reported scrape duration to ns. An implausible one counts as one interval, the longest timeout."""
         told = seconds * 1e9
         return round(told) if 0.0 <= told <= self._longest else self._every
 
     def is_only_one(self, member: str, columns: ScrapeColumns) -> bool:
-        """Whether such rows tell of a single scrape, and the member has no other target."""
+        """Return whether the columns report exactly one scrape, and the member has no other target."""
         return len(columns.targets) == len(self._known[member]) == 1 and len(columns.tooks) <= 1
 
     def _counting(self, member: str) -> Sequence[ScrapeTarget]:
+        """Return the targets that determine a member's status, preferring jobs that export the queried metrics."""
         if member not in self._counted:
             own = tuple((self._known[member] or self._known[COMMON]).values())
             self._counted[member] = [target for target in own if target.job in self._jobs] or own
@@ -149,12 +158,12 @@ class Targets:
         return self._counted[member]
 
     def complete_with(self, scraped: Collection[ScrapeTarget]) -> bool:
-        """Whether every member was scraped, if these were."""
+        """Return whether every expected member has been scraped once, counting the targets in ``scraped``."""
         expected = filter(self.is_expected, self._members)
         return all(any(target.at >= 0 or target in scraped for target in self._counting(member)) for member in expected)
 
     def standing(self, member: str, now: int) -> Standing | None:
-        """At an instant, by the scrapes before it; None where it has no recent one. Good until the next scrape."""
+        """Return a member's scrape status at ``now``, or None without a recent scrape. It is valid until the next scrape."""
         recent = [target for target in self._counted.get(member) or self._counting(member) if now <= target.until]
         if len(recent) <= 1:
             return recent[0] if recent else None
@@ -163,8 +172,10 @@ class Targets:
 
 
 def _target(up: Labels) -> ScrapeTarget:
+    """Create a scrape target from the labels of its ``up`` series."""
     return ScrapeTarget(job=label(up, "job"), labels=frozenset(pair for pair in up if pair[0] != "__name__"))
 
 
 def _together(one: Standing, other: Standing) -> Standing:
+    """Combine the statuses of two targets of one member. The result is successful only if both are."""
     return Standing(min(one.since, other.since), max(one.at, other.at), one.well and other.well, min(one.until, other.until))

@@ -1,8 +1,7 @@
-"""A fixed schedule of instants: start, start + every, start + 2·every, whatever happens in between.
+"""A fixed-rate ticker: start, start + every, start + 2·every, regardless of how long the work takes.
 
-Takes an interval and the lateness that is still allowed; gives tick after tick. A tick that could only begin later than that is
-skipped and counted: it leaves a gap that can be seen, and is never made up for by two rounds in a row. More ticks can be asked
-for between those of the schedule, which stays as it is.
+A tick that would start later than the grace period allows is skipped and counted. It leaves a visible gap, and is never
+compensated by two rounds in a row. Extra ticks can be requested between the scheduled ones without shifting the schedule.
 """
 
 from __future__ import annotations
@@ -15,13 +14,13 @@ from meshkit_chaos.slo import Duration
 
 
 def next_due(*, origin: int, every: int, grace: int, at_least: int, now: int) -> int:
-    """The number of the first tick, not below ``at_least``, that is not yet more than ``grace`` late. All in ns."""
+    """Return the index of the first tick, from ``at_least`` on, that is at most ``grace`` late. Times are in ns."""
     first_in_time = -((origin + grace - now) // every)
     return max(at_least, first_in_time)
 
 
 class Ticker:
-    """Gives each due tick once, until it is stopped. The schedule starts at the first call."""
+    """A fixed-rate timer that returns each due tick once, until stopped. The schedule starts at the first ``next``."""
 
     def __init__(self, *, every: Duration, grace: Duration, clock: Clock) -> None:
         if every.ns <= 0:
@@ -36,15 +35,15 @@ class Ticker:
         self._last: int | None = None
 
     def hasten(self, between: int | None) -> None:
-        """From now on, another tick so many ns after each one that leaves room for it; None: those of the schedule alone."""
+        """Insert extra ticks at this interval wherever they fit between the scheduled ticks. None turns them off."""
         self._between = between
 
     def stop(self) -> None:
-        """No tick from now on."""
+        """Stop the ticker, so that ``next`` returns None."""
         self._stopped.set()
 
     async def next(self) -> int | None:
-        """Wait for the next tick and give its instant (monotonic ns); None once stopped."""
+        """Wait for the next tick, and return its time in monotonic ns; None once stopped."""
         if self._origin is None:
             self._origin = self._clock.monotonic_ns()
         while not self._stopped.is_set():
@@ -70,7 +69,7 @@ class Ticker:
         return None
 
     async def _next_between(self, tick: int) -> int | None:
-        """One before the next of the schedule, if it is still wanted when it is due."""
+        """Wait for an extra tick before the scheduled ``tick``, and return its time; None if there is none."""
         if self._between is None or self._last is None or self._last + 2 * self._between > tick:
             return None
         due = self._last + self._between

@@ -1,6 +1,6 @@
-"""Whether an indicator has been bad for too long. Pure.
+"""The state of a guard rail, which trips when its indicator has been bad for too long.
 
-Takes readings in turn and says when a guard rail trips. Whatever was not seen is unknown, never good.
+Anything that was not observed counts as unknown, never as good.
 """
 
 from __future__ import annotations
@@ -13,9 +13,9 @@ from meshkit_chaos.slo import Duration, Goodness
 
 
 class IndicatorReading(Struct, frozen=True, kw_only=True):
-    """What an indicator was in a round, in words. ``tick`` is when that was due; None where there was none.
+    """An indicator's state in one round, with an explanation. ``tick`` is the round's time, or None without a round.
 
-    ``silent``: it is unknown because members that no fault holds gave no answer.
+    ``silent`` is true if the state is unknown because members that are under no fault did not respond.
     """
 
     indicator: str
@@ -27,13 +27,13 @@ class IndicatorReading(Struct, frozen=True, kw_only=True):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Watch:
-    """A guard rail's memory: tripped once its indicator was bad, without a break, for ``bad_for``.
+    """The state of one guard rail, which trips once its indicator has been continuously bad for ``bad_for``.
 
-    Only a good round is a break. An unknown round is none: a hole in our sight is no proof of health, and a mesh that breaks
-    its own metrics must not escape its guard. Nor does it count: nobody saw harm in it. So time stands still there, and each
-    bad round after the first adds the span that leads to it. Once tripped, it stays so.
+    Only a good round resets the timer. An unknown round does not, because missing data is no proof of health, and a system that
+    breaks its own metrics must not escape its guard rail. Nor does an unknown round count as bad. The timer pauses there, and
+    each bad round after the first adds the time since the previous round.
 
-    Silence for ``bad_for`` without a pause trips it as well: a mesh is deadest when nobody answers.
+    The guard rail also trips if members do not respond for ``bad_for`` without interruption. Once tripped, it stays tripped.
     """
 
     indicator: str
@@ -45,7 +45,7 @@ class Watch:
     detail: str = ""
 
     def fed(self, reading: IndicatorReading) -> Watch:
-        """The watch after one more reading; one of a round it has already seen changes nothing."""
+        """Return the state after another reading. A reading of a round that was already seen changes nothing."""
         if self.tripped or reading.tick is None or (self.last_tick is not None and reading.tick <= self.last_tick):
             return self
         match reading.state:
@@ -57,6 +57,7 @@ class Watch:
                 return self._fed_bad(reading, reading.tick)
 
     def _fed_unknown(self, reading: IndicatorReading, tick: int) -> Watch:
+        """Return the state after an unknown reading, which trips it if members have not responded for ``bad_for``."""
         if not reading.silent:
             return replace(self, silent_since=None, last_tick=tick)
         since = tick if self.silent_since is None else self.silent_since
@@ -65,6 +66,7 @@ class Watch:
         return replace(self, silent_since=since, last_tick=tick, tripped=tripped, detail=detail if tripped else "")
 
     def _fed_bad(self, reading: IndicatorReading, tick: int) -> Watch:
+        """Return the state after a bad reading, which trips it once the bad time reaches ``bad_for``."""
         span = 0 if self.bad_ns is None or self.last_tick is None else tick - self.last_tick
         bad_ns = (self.bad_ns or 0) + span
         tripped = bad_ns >= self.bad_for.ns

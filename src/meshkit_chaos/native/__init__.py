@@ -1,1 +1,1 @@
-"""Native binaries: what a file is and on what evidence, builds of them, copies that are run exactly as they were verified."""
+"""Native binaries: classifying files with evidence, building them, and running exactly the copy that was verified."""

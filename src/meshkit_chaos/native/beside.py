@@ -1,7 +1,7 @@
-"""What lies beside a program and is for a .NET runtime, by name alone: an earlier build into the same folder leaves such files.
+"""Finds .NET runtime files next to a program, such as those left by an earlier build into the same directory.
 
-Takes the names of the files in the program's folder; gives those files in words. They are named for whoever wonders, and never
-speak against the program: what it is, its own bytes say. So do those of a ``.dll``, which are asked for.
+The files are only mentioned for information, and never count against the program, which is classified by its own bytes. Files
+are recognised by name, except that the contents of a ``.dll`` are checked.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ _MOST_OPENED: Final = 200
 
 
 def runtime_beside(program: str, names: Iterable[str], *, is_assembly: Callable[[str], bool]) -> tuple[str, ...]:
-    """One sentence for each kind of file that a .NET runtime would use."""
+    """Return one sentence for each kind of .NET runtime file among the names in a program's directory."""
     there = sorted(name for name in names if name != program)
     stem = program.removesuffix(".exe")
     lists = [name for name in there if name in (f"{stem}.deps.json", f"{stem}.runtimeconfig.json")]
@@ -31,6 +31,7 @@ def runtime_beside(program: str, names: Iterable[str], *, is_assembly: Callable[
 
 
 def _told(names: list[str], what: str) -> Iterator[str]:
+    """Yield a sentence that lists the first few of the files next to a program, or nothing if there are none."""
     if names:
         more = f" and {len(names) - _MOST_TOLD} more" if len(names) > _MOST_TOLD else ""
         lie = "lies" if len(names) == 1 else "lie"

@@ -1,8 +1,8 @@
-"""Build one binary by its command and look at what came out.
+"""Builds one binary with its configured command, and verifies the result.
 
-Takes the command as an argument list, a folder, a time limit and where the log goes; gives a ``BuiltBinary``, in which whatever
-went wrong is a problem: the command could not be run, failed, ran out of time, said a forbidden word, left nothing, or nothing
-native. The command runs in a session of its own, and when it ends, or must, its whole process group is killed.
+Every failure is reported as a problem in the ``BuiltBinary``: the command could not be run, failed, timed out, printed
+forbidden text, or produced no file or no native file. The command runs in its own session, and its whole process group is
+killed when it exits or times out.
 """
 
 from __future__ import annotations
@@ -29,13 +29,13 @@ PASSED_ON_BEGIN: Final = ("DOTNET_", "NUGET_PACKAGES", "CARGO_", "RUSTUP_", "RUS
 _LONGEST_LINE: Final = 64 * 1024
 _LONGEST_FORBIDDEN: Final = 4096
 _COLOUR: Final = re.compile(rb"\x1b\[[0-9;:]*[A-Za-z]")
-"""What a compiler that is told to use colours puts into the middle of ``warning:``, as many pipelines tell it to."""
+"""The colour codes that compilers put inside ``warning:`` when colour is forced, as it is in many pipelines."""
 _MOST_TOLD: Final = 5
 _TAIL: Final = 400
 
 
 class Workplace(Struct, frozen=True, kw_only=True):
-    """Where builds happen. ``base``: the folder that paths are relative to; ``seen``: this process's variables."""
+    """The context of a build. Paths are relative to ``base``, and ``seen`` holds this process's environment variables."""
 
     base: Path
     logs: Path
@@ -44,7 +44,7 @@ class Workplace(Struct, frozen=True, kw_only=True):
 
 
 def build(binary: BinaryDescription, *, path: str, place: Workplace) -> BuiltBinary:
-    """Build it, where it says how, and verify the result. Raises only for errors of ours."""
+    """Build a binary if it has a build command, and verify the result. Build failures are returned, not raised."""
     file = place.base / path
     before = _digest_if_there(file)
     began = place.clock.monotonic_ns()
@@ -71,6 +71,7 @@ def build(binary: BinaryDescription, *, path: str, place: Workplace) -> BuiltBin
 
 
 def _digest_if_there(file: Path) -> str:
+    """Return a file's SHA-256, or "" if the file cannot be read."""
     try:
         return digest_of(file)
     except NotReadable:
@@ -78,7 +79,7 @@ def _digest_if_there(file: Path) -> str:
 
 
 def _run(binary: BinaryDescription, place: Workplace, log: Path) -> Iterator[str]:
-    """Run the command to its end; whatever was wrong with it."""
+    """Run the build command with its output in ``log``, and yield each problem, including forbidden output."""
     log.parent.mkdir(parents=True, exist_ok=True)
     with log.open("wb+") as file:
         yield from _run_into(binary, place, file)
@@ -86,6 +87,7 @@ def _run(binary: BinaryDescription, place: Workplace, log: Path) -> Iterator[str
 
 
 def _run_into(binary: BinaryDescription, place: Workplace, file: IO[bytes]) -> Iterator[str]:
+    """Run the build command with its output in ``file``, and yield a message if it cannot start, fails or times out."""
     try:
         child = subprocess.Popen(
             binary.build,
@@ -112,14 +114,17 @@ def _run_into(binary: BinaryDescription, place: Workplace, file: IO[bytes]) -> I
 
 
 def _end_group(child: subprocess.Popen[bytes]) -> None:
-    """Nothing of a build goes on behind it, whether it ended by itself or we were interrupted."""
+    """Kill a build's whole process group, so that nothing outlives the build, even after an interrupt."""
     with contextlib.suppress(ProcessLookupError):
         os.killpg(child.pid, signal.SIGKILL)
     child.wait()
 
 
 def build_variables(seen: Mapping[str, str], more: tuple[str, ...]) -> dict[str, str]:
-    """What a build is given: what compilers need, and what the document names. Tokens of the operator are not among it."""
+    """Return the environment variables for a build: those that compilers need, and the ``extra`` names.
+
+    The user's tokens are not passed on.
+    """
     names = [name for name in seen if name in PASSED_ON or name.startswith(PASSED_ON_BEGIN) or name in more]
     return {"PATH": os.defpath, **{name: seen[name] for name in names}}
 
@@ -132,14 +137,14 @@ def _last_words(file: IO[bytes]) -> str:
 
 
 def _forbidden(texts: tuple[str, ...], file: IO[bytes]) -> Iterator[str]:
-    """Each line of the log that holds a forbidden text, whatever colours are in it; the first few are told."""
+    """Yield a message for the first few log lines that contain a forbidden text, ignoring colour codes."""
     wanted = [text.encode() for text in texts]
     found = 0
     file.seek(0)
     rest = b""
     while piece := file.readline(_LONGEST_LINE):
         line = _COLOUR.sub(b"", rest + piece)
-        rest = b"" if piece.endswith(b"\n") else line[-_LONGEST_FORBIDDEN:]  # a piece of a longer line may cut a text in two
+        rest = b"" if piece.endswith(b"\n") else line[-_LONGEST_FORBIDDEN:]  # a chunk of a long line may split a text
         if any(text in line for text in wanted):
             found, rest = found + 1, b""
             if found <= _MOST_TOLD:

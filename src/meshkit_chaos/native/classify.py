@@ -1,7 +1,7 @@
-"""What a file is, from its headers and the marks in it: a class, the evidence for it, and why it is not native where it is not.
+"""Classifies a file as native or not from its headers and byte signatures, with the evidence and reasons.
 
-Takes a source; gives ``BinaryFacts``. Knows no path and opens nothing. Nothing is native for
-want of a reason against it: there must be machine code at the entry point, and headers that hold for the whole file.
+This module reads from a byte source and opens no files. The absence of contrary evidence is not enough for a file to be native:
+it needs machine code at its entry point, and headers that account for the whole file.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from meshkit_chaos.native.image import Image
 from meshkit_chaos.native.source import Malformed, NoProgram, Source, Swept, printable, sweep
 
 MOST_BEHIND: Final = 4096
-"""So many bytes behind the program are padding or a signature's; more of them, or an archive, are something that it carries."""
+"""Up to this many bytes after the program count as padding or a signature. More, or an archive, count as a payload."""
 _ZIP_END: Final = b"PK\x05\x06"
 _ZIP_TAIL: Final = 65_557
 _ARCHIVES: Final = (
@@ -31,12 +31,12 @@ _ARCHIVES: Final = (
     (b"BC\xc0\xde", "LLVM bitcode"),
 )
 _LOADER: Final = re.compile(r"/(?:.*/)?(?:ld[\w.-]*so[\d.]*|linker(?:64)?(?:_asan)?)")
-"""Names of dynamic linkers: of glibc, musl, uClibc, Android and the BSDs."""
+"""The names of the dynamic linkers of glibc, musl, uClibc, Android and the BSDs."""
 _RUST_COMMIT: Final = re.compile(rb"/rustc/([0-9a-f]{40})/")
 
 
 class _Sorted(Struct, frozen=True):
-    """A class and what speaks for it; ``refusals`` are empty for native code only."""
+    """A binary's class and the evidence for it. ``refusals`` lists why it is not native, and is empty for native code."""
 
     binary_class: BinaryClass
     toolchain: str = ""
@@ -45,9 +45,9 @@ class _Sorted(Struct, frozen=True):
 
 
 def classify(source: Source, *, path: str) -> BinaryFacts:
-    """Look at every byte once and at the headers.
+    """Classify a file as native, JIT-compiled, a script and so on, from its headers and one pass over its bytes.
 
-    Never raises for what the bytes are; raises Malformed only where the file changes while it is read.
+    No content causes an exception. Raises Malformed only if the file changes while it is read.
     """
     swept = sweep(source, marks.MARKS)
     start = source.read(0, 512)
@@ -67,7 +67,7 @@ def classify(source: Source, *, path: str) -> BinaryFacts:
 
 
 def _reader(source: Source, start: bytes) -> tuple[str, Callable[[Source], Image]] | None:
-    """The format that the first bytes announce, and what reads it; None for what is no program."""
+    """Return the executable format that the first bytes indicate and its parser, or None if there is no such format."""
     if start.startswith(elf.MAGIC):
         return "elf", elf.read_elf
     if start.startswith(macho.MAGICS) or macho.is_universal(source):
@@ -95,7 +95,7 @@ def _facts(path: str, source: Source, swept: Swept, form: str, found: _Sorted, i
 
 
 def _no_program(source: Source, start: bytes) -> _Sorted:
-    """A script, an archive, or what nobody can say."""
+    """Classify a file that is not ELF, Mach-O or PE: as a script, an archive, Java bytecode, empty or unknown."""
     if not source.size:
         return _Sorted("damaged", refusals=("the file is empty",))
     if start.startswith(b"#!"):
@@ -120,7 +120,7 @@ def _ends_as_zip(source: Source) -> bool:
 
 
 def _sorted(source: Source, image: Image, swept: Swept) -> _Sorted:
-    """Whatever speaks against native code is told; what is told first gives the class."""
+    """Classify a parsed executable. Every reason against native code is reported, and the first determines the class."""
     against: list[tuple[BinaryClass, str]] = [
         *(("jit", reason) for reason in _runtimes(source, image, swept)),
         *(("embeds-interpreter", reason) for reason in _interpreters(image, swept.marks)),
@@ -140,7 +140,7 @@ def _sorted(source: Source, image: Image, swept: Swept) -> _Sorted:
 
 
 def _runtimes(source: Source, image: Image, swept: Swept) -> Iterator[str]:
-    """What shows that its code is compiled, or interpreted, when it runs."""
+    """Yield each sign that a program needs a .NET, Mono or Java runtime."""
     found = swept.marks
     if image.managed:
         yield "it is a .NET assembly: it has a CLR header"
@@ -161,6 +161,7 @@ def _runtimes(source: Source, image: Image, swept: Swept) -> Iterator[str]:
 
 
 def _interpreters(image: Image, found: Mapping[str, int]) -> Iterator[str]:
+    """Yield each sign that a program embeds an interpreter. ``found`` holds the offsets of the signatures in the file."""
     if marks.PYTHON_SECTION in image.sections:
         yield f"it contains CPython (section {marks.PYTHON_SECTION})"
     if marks.PYINSTALLER_SECTION in image.sections:
@@ -172,6 +173,7 @@ def _interpreters(image: Image, found: Mapping[str, int]) -> Iterator[str]:
 
 
 def _needs(image: Image, binary_class: str) -> Iterator[str]:
+    """Yield a reason for each linked library that puts a program in this class, such as ``libjvm`` for ``jit``."""
     for library in image.linked:
         name = library.rpartition("/")[2].lower()
         for begin, of_class, what in marks.LIBRARIES:
@@ -181,7 +183,7 @@ def _needs(image: Image, binary_class: str) -> Iterator[str]:
 
 
 def _hidden(source: Source, image: Image) -> Iterator[str]:
-    """What cannot be looked into."""
+    """Yield each sign of content that cannot be inspected: UPX packing, or data appended to the program."""
     if marks.UPX in source.read(0, 4096) or any(name.startswith("UPX") for name in image.sections):
         yield "it is packed with UPX, so its real code cannot be inspected"
     behind = source.size - image.end
@@ -192,7 +194,7 @@ def _hidden(source: Source, image: Image) -> Iterator[str]:
 
 
 def _toolchain(source: Source, image: Image, found: Mapping[str, int]) -> tuple[str, tuple[str, ...]]:
-    """Who made it, and everything that says so."""
+    """Return the toolchain that built a program, or "" if it is unknown, and the evidence."""
     evidence = [image.entry] if image.entry else []
     sections = set(image.sections)
     for code, others in marks.DOTNET_SECTIONS:
@@ -214,7 +216,7 @@ def _toolchain(source: Source, image: Image, found: Mapping[str, int]) -> tuple[
 
 
 def _go_version(source: Source, found: Mapping[str, int]) -> str:
-    """The version of Go where it stands in the file itself (1.18 and later)."""
+    """Return " (VERSION)" if the file's Go build information contains its version (Go 1.18 and later), otherwise ""."""
     if "go" not in found:
         return ""
     head = source.read(found["go"], 128)

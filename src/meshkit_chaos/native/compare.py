@@ -1,7 +1,4 @@
-"""Two binaries side by side: what changed in size, kind, platform and in the libraries they need. Pure.
-
-Takes the facts of both; gives the differences as values. What is the same is not told.
-"""
+"""Compares two builds of a binary by size, class, platform and linked libraries. Only differences are reported."""
 
 from __future__ import annotations
 
@@ -11,9 +8,10 @@ from meshkit_chaos.journal.binaries import BinaryFacts
 
 
 class Difference(Struct, frozen=True, kw_only=True):
-    """One binary, then and now. ``growth``: share of the earlier size, 0.1 for a tenth more; None where that was nothing.
+    """The changes between an earlier and a current build of one binary.
 
-    ``worse``: it was native and is not any more.
+    ``growth`` is relative to the earlier size, such as 0.1 for 10% more, and None if there is no earlier size. ``worse`` means
+    that the binary is no longer native, or was removed.
     """
 
     name: str
@@ -25,7 +23,7 @@ class Difference(Struct, frozen=True, kw_only=True):
 
 
 def compare(name: str, then: BinaryFacts | None, now: BinaryFacts | None) -> Difference:
-    """A binary that is gone, or was not there, is a change too."""
+    """Return the differences between two builds of a binary. An added or removed binary also counts as a change."""
     if then is None or now is None:
         said = "added" if then is None else "removed"
         return Difference(name=name, then=then, now=now, changes=(said,), worse=now is None)

@@ -1,7 +1,7 @@
-"""ELF, 32 and 64 bit, of either byte order: what its headers say, each claim held against the size of the file.
+"""Parses the headers of 32-bit and 64-bit ELF files of either byte order, checking them against the file's size.
 
-Takes a source; gives an ``Image``. Refuses, with ``Malformed``, headers that reach outside the file or count more than any real
-program has, so that reading takes a bounded time whatever they say.
+Raises ``Malformed`` for headers that point outside the file or have implausible counts, so parsing takes bounded time for any
+input.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from meshkit_chaos.native.source import Malformed, NoProgram, Source, name_in, n
 MAGIC: Final = b"\x7fELF"
 MOST_SEGMENTS: Final = 1024
 MOST_SECTIONS: Final = 4096
-"""Object files may have more; a linked program has some dozens."""
+"""Object files may have more, but a linked program has only a few dozen."""
 MOST_DYNAMIC: Final = 4096
 MOST_NOTES: Final = 64
 MOST_TABLE: Final = 16 * 1024 * 1024
@@ -42,16 +42,19 @@ _GNU_BUILD_ID: Final = 3
 
 
 class _Layout(Struct, frozen=True):
-    """How wide the numbers of this file are."""
+    """The byte order of an ELF file, and whether it is 64-bit (``wide``)."""
 
     order: str
     wide: bool
 
     def read(self, source: Source, offset: int, *, wide: str, narrow: str, what: str) -> tuple[int, ...]:
+        """Unpack integers at an offset, with the ``wide`` struct format for 64-bit files or else the ``narrow`` one."""
         return numbers(source, offset, self.order + (wide if self.wide else narrow), what=what)
 
 
 class _Segment(Struct, frozen=True):
+    """An ELF program header. ``held`` is the segment's size in the file."""
+
     kind: int
     flags: int
     offset: int
@@ -60,6 +63,8 @@ class _Segment(Struct, frozen=True):
 
 
 class _Section(Struct, frozen=True):
+    """An ELF section header."""
+
     name: str
     kind: int
     offset: int
@@ -67,7 +72,7 @@ class _Section(Struct, frozen=True):
 
 
 def read_elf(source: Source) -> Image:
-    """Raises Malformed."""
+    """Parse the headers of an ELF file. Raises Malformed."""
     identity = take(source, 0, 16, what="the ELF header")
     if identity[4] not in (1, 2) or identity[5] not in (1, 2):
         raise Malformed(f"the ELF header has class {identity[4]} and byte order {identity[5]}; expected 1 or 2 for each")
@@ -138,6 +143,7 @@ def _sections(source: Source, layout: _Layout, at: int, size: int, count: int, n
 
 
 def _dynamic(source: Source, layout: _Layout, segments: tuple[_Segment, ...]) -> tuple[dict[int, int], tuple[str, ...]]:
+    """Return the values of the ELF dynamic section by tag, and the names of the linked libraries."""
     segment = next((segment for segment in segments if segment.kind == _DYNAMIC), None)
     if segment is None:
         return {}, ()
@@ -161,6 +167,7 @@ def _dynamic(source: Source, layout: _Layout, segments: tuple[_Segment, ...]) ->
 
 
 def _offset_of(address: int, segments: tuple[_Segment, ...]) -> int | None:
+    """Convert a virtual address to a file offset. Return None if no loaded segment contains it."""
     for segment in segments:
         if segment.kind == _LOAD and segment.address <= address < segment.address + segment.held:
             return segment.offset + address - segment.address
@@ -168,7 +175,7 @@ def _offset_of(address: int, segments: tuple[_Segment, ...]) -> int | None:
 
 
 def _entry(address: int, segments: tuple[_Segment, ...]) -> str:
-    """Where the program starts, if machine code stands there."""
+    """Describe the entry point if it lies in an executable segment, otherwise return ""."""
     for segment in segments:
         if segment.kind == _LOAD and segment.flags & 1 and segment.address <= address < segment.address + segment.held:
             return f"entry point 0x{address:x} in an executable segment" if address else ""
@@ -176,6 +183,7 @@ def _entry(address: int, segments: tuple[_Segment, ...]) -> str:
 
 
 def _text_of(source: Source, segment: _Segment | None) -> str:
+    """Return the path of the dynamic linker in an INTERP segment, or "" if there is no such segment."""
     if segment is None:
         return ""
     return printable(take(source, segment.offset, min(segment.held, 4096), what="the loader's name").rstrip(b"\0"))
@@ -192,6 +200,7 @@ def _build_id(source: Source, layout: _Layout, segments: tuple[_Segment, ...]) -
 
 
 def _gnu_build_id(data: bytes, order: str) -> str:
+    """Return the GNU build id in the data of a note segment as hex, or "" if there is none."""
     at = 0
     little: Literal["little", "big"] = "little" if order == "<" else "big"
     while at + 12 <= len(data):
@@ -204,7 +213,7 @@ def _gnu_build_id(data: bytes, order: str) -> str:
 
 
 def _comments(source: Source, sections: tuple[_Section, ...]) -> tuple[str, ...]:
-    """What compilers wrote of themselves, each text once."""
+    """Return the distinct compiler identifications in the ``.comment`` section."""
     section = next((section for section in sections if section.name == ".comment" and section.kind != _NOBITS), None)
     if section is None:
         return ()
@@ -213,6 +222,7 @@ def _comments(source: Source, sections: tuple[_Section, ...]) -> tuple[str, ...]
 
 
 def _end(segments: tuple[_Segment, ...], sections: tuple[_Section, ...], *tables: int) -> int:
+    """Return the offset just after the last byte that the ELF headers account for."""
     ends = [segment.offset + segment.held for segment in segments if segment.kind == _LOAD]
     ends += [section.offset + section.size for section in sections if section.kind not in (0, _NOBITS)]
     return max((*ends, *tables))

@@ -1,4 +1,4 @@
-"""What the headers of an executable say, whatever its format: the one value that ELF, Mach-O and PE readers give."""
+"""The format-independent header information that the ELF, Mach-O and PE parsers return."""
 
 from __future__ import annotations
 
@@ -8,10 +8,11 @@ from msgspec import Struct
 
 
 class Image(Struct, frozen=True, kw_only=True):
-    """``end``: the first byte after everything that the headers account for. ``comments``: what compilers left.
+    """The information in the headers of an ELF, Mach-O or PE file.
 
-    ``managed``: it has the header of an assembly for the .NET runtime. ``entry``: where it starts, in words, empty where no
-    machine code stands there; ``code``: whether it holds any.
+    ``end`` is the offset just after everything that the headers account for. ``comments`` are compiler identifications.
+    ``managed`` means that the file has the header of a .NET assembly. ``entry`` describes the entry point, and is empty if
+    there is no machine code there. ``code`` is true if the file contains any machine code.
     """
 
     format: Literal["elf", "mach-o", "pe"]

@@ -1,6 +1,6 @@
-"""Mach-O, thin and universal: what its headers say, each claim held against the size of the file.
+"""Parses the headers of thin and universal Mach-O files, checking them against the file's size.
 
-Takes a source; gives an ``Image`` (of a universal file: the parts together). Refuses, with ``Malformed``, what reaches outside.
+The slices of a universal file are combined into one result. Raises ``Malformed`` for headers that point outside the file.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ _DYLIB_KINDS: Final = (6, 8)
 
 
 class _Part(Struct, frozen=True):
-    """A window of a universal file."""
+    """A byte source for one architecture's slice of a universal Mach-O file."""
 
     whole: Source
     start: int
@@ -41,12 +41,16 @@ class _Part(Struct, frozen=True):
 
 
 def is_universal(source: Source) -> bool:
-    """A Java class file starts with the same four bytes; what follows there is a version, never so small a count."""
+    """Return whether a file is a universal (multi-architecture) Mach-O file.
+
+    A Java class file starts with the same four bytes, but they are followed by a version, which is never as small as a slice
+    count.
+    """
     return source.read(0, 4) == UNIVERSAL and 0 < int.from_bytes(source.read(4, 4), "big") <= MOST_PARTS
 
 
 def read_macho(source: Source) -> Image:
-    """Raises Malformed."""
+    """Parse the headers of a thin or universal Mach-O file. Raises Malformed."""
     if not is_universal(source):
         return _thin(source)
     count = int.from_bytes(source.read(4, 4), "big")
@@ -75,6 +79,7 @@ def read_macho(source: Source) -> Image:
 
 
 def _thin(source: Source) -> Image:
+    """Parse the headers of a single-architecture Mach-O file."""
     if source.read(0, 4) not in MAGICS:
         raise Malformed("a part of the universal file is not a Mach-O file")
     wide = source.read(0, 4) == MAGICS[0]
@@ -110,7 +115,7 @@ def _thin(source: Source) -> Image:
 
 
 class _Commands:
-    """What the load commands say, one after the other."""
+    """Accumulates the information in a Mach-O file's load commands."""
 
     def __init__(self, end: int) -> None:
         self.sections: list[str] = []
@@ -120,6 +125,7 @@ class _Commands:
         self.end = end
 
     def read(self, what: int, data: bytes, size: int) -> None:
+        """Parse one load command, and record its information."""
         if what in (_SEGMENT, _SEGMENT_64):
             self._segment(data, size, wide=what == _SEGMENT_64)
         elif what in _DYLIBS and len(data) >= 12:
@@ -132,6 +138,7 @@ class _Commands:
             self.symbols = int.from_bytes(data[12:16], "little") > 0
 
     def _segment(self, data: bytes, size: int, *, wide: bool) -> None:
+        """Parse a segment's load command, and record its sections, its end and whether it contains code."""
         head, row = (72, 80) if wide else (56, 68)
         if len(data) < head:
             raise Malformed("a segment's load command is too short")

@@ -1,7 +1,7 @@
-"""Marks: bytes that a toolchain, a runtime or a packer leaves in what it makes, and what each of them shows.
+"""Byte signatures that toolchains, runtimes and packers leave in their output, and what each one indicates.
 
-Each was seen in real files or stands in the public sources of the tool that writes it (see ``docs/reference/environments.md``).
-A mark is long enough not to be met by chance.
+Each signature was seen in real files, or comes from the public source of the tool that writes it (see
+``docs/reference/environments.md``). Each is long enough not to occur by chance.
 """
 
 from __future__ import annotations
@@ -12,9 +12,9 @@ from types import MappingProxyType
 from typing import Final
 
 BUNDLE: Final = hashlib.sha256(b".net core bundle\n").digest()
-"""Stands in every host of .NET; the eight bytes before it say where a bundle begins, and are zero where none does."""
+"""Occurs in every .NET host. The eight bytes before it hold the offset of the bundle, or zero if there is none."""
 APP_PLACE: Final = hashlib.sha256(b"foobar").hexdigest().encode()
-"""Where the name of the ``.dll`` goes in a host that no project has been bound to yet."""
+"""The placeholder for the name of the ``.dll`` in a .NET host that is not yet bound to a project."""
 METADATA: Final = b"BSJB\x01\x00\x01\x00\x00\x00\x00\x00"
 """The root of IL metadata: signature, version 1.1, reserved zero (ECMA-335, II.24.2.1)."""
 GO: Final = b"\xff Go buildinf:"
@@ -78,16 +78,16 @@ LIBRARIES: Final[tuple[tuple[str, str, str], ...]] = (
     ("libhostfxr", "jit", "the .NET runtime"),
     ("libnethost", "jit", "the .NET runtime"),
 )
-"""The beginning of a linked library's name, the class of a program that needs it, and what it brings."""
+"""The name prefix of a linked library, the class of a program that links it, and the runtime that it provides."""
 
 DOTNET_SECTIONS: Final[tuple[tuple[str, frozenset[str]], ...]] = (
     ("__managedcode", frozenset({"__unbox", "__modules", ".hydrated", "__hydrated", ".dotnet_eh_table"})),
     (".managed", frozenset({"hydrated", ".unbox", ".hydrated"})),
 )
-"""The section that holds the compiled code, and those of which at least one more must be there."""
+"""For .NET Native AOT: the section with the compiled code, and further sections of which at least one must exist."""
 PYTHON_SECTION: Final = ".PyRuntime"
 PYINSTALLER_SECTION: Final = "pydata"
 GO_SECTION: Final = ".go.buildinfo"
 JAVA_IMAGE_SECTION: Final = ".svm_heap"
-"""A GraalVM native image: compiled ahead of time, though it can be asked for a virtual machine by the same name."""
+"""Marks a GraalVM native image, which is compiled ahead of time although it exports ``JNI_CreateJavaVM``."""
 UPX: Final = b"UPX!"

@@ -1,7 +1,6 @@
-"""PE, the executables of Windows: what its headers say, each claim held against the size of the file.
+"""Parses the headers of Windows PE files, checking them against the file's size.
 
-Takes a source; gives an ``Image`` that also says whether it is an assembly for the .NET runtime. Refuses, with ``Malformed``,
-what reaches outside.
+The result also shows whether the file is a .NET assembly. Raises ``Malformed`` for headers that point outside the file.
 """
 
 from __future__ import annotations
@@ -15,7 +14,7 @@ from meshkit_chaos.native.source import Malformed, Source, name_in, numbers, pri
 
 MAGIC: Final = b"MZ"
 MOST_SECTIONS: Final = 96
-"""What Windows itself loads."""
+"""The most sections that Windows loads."""
 MOST_IMPORTS: Final = 512
 _MACHINES: Final = {0x8664: "x64", 0xAA64: "arm64", 0x14C: "x86", 0x1C4: "arm"}
 _EXECUTABLE, _LIBRARY, _NO_SYMBOLS = 0x0002, 0x2000, 0x0008
@@ -25,6 +24,8 @@ _FORMS: Final = {0x10B: 96, 0x20B: 112}
 
 
 class _Section(Struct, frozen=True):
+    """A PE section header. ``held`` is the section's size in the file."""
+
     name: str
     address: int
     offset: int
@@ -33,7 +34,7 @@ class _Section(Struct, frozen=True):
 
 
 def read_pe(source: Source) -> Image:
-    """Raises Malformed."""
+    """Parse the headers of a Windows PE file. Raises Malformed."""
     (at,) = numbers(source, 0x3C, "<I", what="the offset of the PE header")
     if take(source, at, 4, what="the PE header") != b"PE\0\0":
         raise Malformed(f"there is no PE header at byte {at}: it is a DOS program, or damaged")
@@ -63,6 +64,7 @@ def read_pe(source: Source) -> Image:
 
 
 def _directories(source: Source, start: int, before: int) -> dict[int, tuple[int, int]]:
+    """Return the address and size of each data directory in the PE optional header, by index."""
     (count,) = numbers(source, start + before - 4, "<I", what="the count of directories")
     return {
         number: (found[0], found[1])
@@ -83,6 +85,7 @@ def _section(source: Source, at: int, number: int) -> _Section:
 
 
 def _entry(address: int, sections: tuple[_Section, ...]) -> str:
+    """Describe the entry point if it lies in an executable section, otherwise return ""."""
     for section in sections:
         if address and section.flags & _HOLDS_CODE and section.address <= address < section.address + section.held:
             return f"entry point 0x{address:x} in the section {section.name}"
@@ -90,6 +93,7 @@ def _entry(address: int, sections: tuple[_Section, ...]) -> str:
 
 
 def _offset_of(address: int, sections: tuple[_Section, ...]) -> int | None:
+    """Convert a relative virtual address to a file offset. Return None if no section contains it."""
     for section in sections:
         if section.address <= address < section.address + section.held:
             return section.offset + address - section.address
@@ -97,7 +101,7 @@ def _offset_of(address: int, sections: tuple[_Section, ...]) -> int | None:
 
 
 def _imports(source: Source, directory: tuple[int, int], sections: tuple[_Section, ...]) -> tuple[str, ...]:
-    """The libraries it names. A table that leads nowhere is told as damage, not as a program that needs nothing."""
+    """Return the names of the imported libraries. A broken import table raises Malformed instead of giving no names."""
     if not directory[0]:
         return ()
     at = _offset_of(directory[0], sections)

@@ -1,8 +1,7 @@
-"""A binary is copied, the copy is looked at, and exactly that copy is run.
+"""Copies a binary to a private directory, verifies the copy, and ensures that exactly that copy is run.
 
-Takes a built binary; gives facts about *its copy* in a folder that only we write. Refuses, with EnvironmentProblem, a copy that
-is not what is demanded. What is run later is opened and hashed first, and then executed through that same descriptor: a file
-that was put in its place is never run.
+A copy that does not meet the requirements is rejected with EnvironmentProblem. Before each run, the copy is opened and hashed,
+and then executed through the same descriptor, so a substituted file is never run.
 """
 
 from __future__ import annotations
@@ -21,19 +20,22 @@ from meshkit_chaos.native.verify import digest_of as sbom_digest
 from meshkit_chaos.scenario.environment import Demand
 
 FOLDER: Final = ".binaries"
-"""In an environment's data folder. No member can have a name that starts with a dot."""
+"""A subdirectory of the environment's data directory. No member's name can start with a dot."""
 _CHUNK: Final = 1 << 20
 
 
 def placed_at(data: str, name: str) -> Path:
-    """Where the copy of a binary lies."""
+    """Return the path of a binary's verified copy in an environment's data directory."""
     return Path(data) / FOLDER / name
 
 
 def place(
     built: Path, copy: Path, *, name: str, demand: Demand, wanted: str, digest: str = "", sbom: Path | None = None
 ) -> BinaryFacts:
-    """Copy it and look at the copy. Raises EnvironmentProblem; then there is no copy."""
+    """Copy a built binary, verify the copy against the requirements, and return the facts about it.
+
+    Raises EnvironmentProblem, and deletes the copy, if the binary does not meet the requirements.
+    """
     try:
         bill = sbom_digest(sbom) if sbom is not None else ""
         _copy(built, copy, name)
@@ -57,7 +59,7 @@ def place(
 
 
 def _copy(built: Path, copy: Path, name: str) -> None:
-    """Through one descriptor each; the copy is new, and nobody may write to it."""
+    """Copy a binary to a new, read-only file, using a single descriptor for each side."""
     source = open_regular(built)
     try:
         copy.parent.mkdir(mode=0o700, exist_ok=True)
@@ -75,7 +77,10 @@ def _copy(built: Path, copy: Path, name: str) -> None:
 
 
 def open_placed(copy: Path, facts: BinaryFacts, *, name: str) -> int:
-    """A descriptor of the copy, if it is still what was looked at. To be executed through. Raises EnvironmentProblem."""
+    """Open a binary's copy for execution, and return the descriptor if its hash is still the verified one.
+
+    Raises EnvironmentProblem otherwise.
+    """
     try:
         descriptor = os.open(copy, os.O_RDONLY | os.O_NOFOLLOW | os.O_CLOEXEC)
     except OSError as error:

@@ -1,6 +1,6 @@
-"""What a build of binaries gave, as a document that pipelines, gates and later runs read: schema 1, JSON.
+"""The JSON report of ``native build`` (schema 1), which pipelines, gates and later runs read.
 
-A binary is all right only with facts and without a problem. A document that cannot be read is an error, never a pass.
+A binary is OK only if it was examined and has no problems. An unreadable report is an error, never a pass.
 """
 
 from __future__ import annotations
@@ -16,9 +16,10 @@ from meshkit_chaos.slo.codec import decode
 
 
 class BuiltBinary(Struct, frozen=True, kw_only=True):
-    """One binary. ``command`` is empty where nothing was to be built and the file was only verified.
+    """The result of building and verifying one binary.
 
-    ``log`` is relative to the document; ``unchanged``: the same bytes lay there before the build.
+    ``command`` is empty if the file was only verified. ``log`` is relative to the report. ``unchanged`` means that the file had
+    the same content before the build.
     """
 
     name: str
@@ -32,7 +33,7 @@ class BuiltBinary(Struct, frozen=True, kw_only=True):
 
 
 class BuildReport(Struct, frozen=True, kw_only=True, tag_field="document", tag="native-build"):
-    """All of them. ``ok`` only where there is at least one and every one is all right."""
+    """The results for all binaries of an environment. ``ok`` is true only if there is at least one and all are OK."""
 
     schema: Literal[1] = 1
     environment: str
@@ -44,7 +45,7 @@ class BuildReport(Struct, frozen=True, kw_only=True, tag_field="document", tag="
 
 
 def read_report(data: bytes, *, path: str) -> BuildReport:
-    """Raises UsageError for anything that is no such document, or contradicts itself."""
+    """Parse a build report. Raises UsageError if the data is not a valid report or contradicts itself."""
     try:
         report = decode(data, BuildReport)
     except (msgspec.MsgspecError, ValueError) as error:

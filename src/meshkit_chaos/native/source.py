@@ -1,7 +1,7 @@
-"""Bytes that are read by offset and are never trusted: a file or a text in memory, and what is found in one pass over it.
+"""Bounds-checked reading of untrusted bytes from a file or memory, and a single-pass hash and signature scan.
 
-Takes a source; gives bytes within it, numbers, names, the SHA-256, and where known marks stand. Refuses, with ``Malformed``, an
-offset or a size that reaches outside: whatever a header claims, no more is read than is there, and no more than asked for.
+An offset or size outside the source raises ``Malformed``. Whatever a header claims, nothing is read beyond the source or beyond
+the requested size.
 """
 
 from __future__ import annotations
@@ -15,30 +15,30 @@ from msgspec import Struct
 
 CHUNK: Final = 1 << 20
 LONGEST_NAME: Final = 255
-"""Thousands of names may overlap in one table: each is short, so that all together stay small."""
+"""Thousands of names may overlap in one table, so each is limited to keep the total small."""
 
 
 class Malformed(ValueError):
-    """The bytes are not what they say they are; the text says where and what was expected."""
+    """A file's structure is invalid. The message gives the location and what was expected."""
 
 
 class Source(Protocol):
-    """So many bytes, read by offset."""
+    """A sequence of bytes with a known size that is read by offset."""
 
     @property
     def size(self) -> int: ...
 
     def read(self, offset: int, count: int) -> bytes:
-        """Up to ``count`` bytes from ``offset``; fewer at the end."""
+        """Return up to ``count`` bytes from ``offset``, or fewer at the end of the source."""
         ...
 
 
 class NoProgram(Malformed):
-    """Whole, and neither a program nor a shared library: an object file, or the remains of a crash."""
+    """The file is intact, but is neither a program nor a shared library, such as an object file or a core dump."""
 
 
 class Memory(Struct, frozen=True):
-    """A source in memory: for tests, and for the first bytes of something."""
+    """A byte source that is held in memory."""
 
     data: bytes
 
@@ -51,7 +51,7 @@ class Memory(Struct, frozen=True):
 
 
 def take(source: Source, offset: int, count: int, *, what: str) -> bytes:
-    """Exactly so many bytes. Raises Malformed where they are not all there."""
+    """Return exactly ``count`` bytes from an offset. Raises Malformed, naming ``label``, if any are missing."""
     if offset < 0 or count < 0 or offset + count > source.size:
         raise Malformed(
             f"{what} would end at byte {offset + count}, but the file has {source.size} bytes, so it is truncated or damaged"
@@ -63,12 +63,12 @@ def take(source: Source, offset: int, count: int, *, what: str) -> bytes:
 
 
 def numbers(source: Source, offset: int, form: str, *, what: str) -> tuple[int, ...]:
-    """Whole numbers by a form of ``struct``. Raises Malformed."""
+    """Unpack integers at an offset with a ``struct`` format. Raises Malformed."""
     return struct.unpack(form, take(source, offset, struct.calcsize(form), what=what))
 
 
 def name_in(table: bytes, offset: int) -> str:
-    """The NUL-terminated text at an offset; empty where there is none, and never longer than the name of a file."""
+    """Return the NUL-terminated string at an offset, cut to the maximum name length. Empty if the offset is out of range."""
     if not 0 <= offset < len(table):
         return ""
     end = table.find(b"\0", offset, offset + LONGEST_NAME)
@@ -76,20 +76,20 @@ def name_in(table: bytes, offset: int) -> str:
 
 
 def printable(data: bytes) -> str:
-    """Bytes of a hostile file as text that can be shown: what is not printable is told by its code."""
+    """Decode untrusted bytes for display, escaping every unprintable character."""
     text = data.decode("utf-8", errors="backslashreplace")
     return "".join(char if char.isprintable() else f"\\x{ord(char):02x}" for char in text)
 
 
 class Swept(Struct, frozen=True):
-    """What one pass over all bytes found: their SHA-256, and the first offset of each mark that is there."""
+    """The result of one pass over a file: its SHA-256, and the first offset of each signature that occurs in it."""
 
     digest: str
     marks: Mapping[str, int]
 
 
 def sweep(source: Source, marks: Mapping[str, bytes]) -> Swept:
-    """Hash every byte and look for every mark, in one pass, so that both are about the same bytes."""
+    """Hash a source and search it for signatures in a single pass, so that both results describe the same bytes."""
     digest = hashlib.sha256()
     wanted = dict(marks)
     found: dict[str, int] = {}

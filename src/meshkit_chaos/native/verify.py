@@ -1,7 +1,7 @@
-"""Files of this machine as facts: opened once, looked at through that one descriptor, and held against what is demanded.
+"""Examines local binaries through a single descriptor, and checks the resulting facts against requirements.
 
-Takes a path, or a descriptor of ours; gives ``BinaryFacts``, or why the file does not do. Raises NotReadable where there is no
-such regular file. A file that changes while it is read is damaged, never native.
+Raises NotReadable if a path is not a readable regular file. A file that changes while it is read is classified as damaged,
+never as native.
 """
 
 from __future__ import annotations
@@ -25,21 +25,21 @@ from meshkit_chaos.native.source import Malformed, Source
 from meshkit_chaos.scenario.environment import Demand
 
 MOST_BYTES: Final = 4 * 1024**3
-"""A larger file takes too long to look at, and is no program: a sparse one can claim any size."""
+"""A larger file is not a program and would take too long to scan. A sparse file can claim any size."""
 _MOST_BESIDE: Final = 20_000
 _ARCHITECTURES: Final = {"x86_64": "x64", "amd64": "x64", "aarch64": "arm64", "armv7l": "arm", "i686": "x86", "i386": "x86"}
 _SYSTEMS: Final = {"Linux": "linux", "Darwin": "osx", "Windows": "win"}
 
 
 class NotReadable(ChaosError):
-    """A binary that is asked about and is not there, or is no regular file."""
+    """A binary does not exist, cannot be read, or is not a regular file."""
 
     exit_code = 4
     who = "operator"
 
 
 class OpenFile:
-    """A source that reads through a descriptor, whatever happens to the name meanwhile. The size is that at the beginning."""
+    """A byte source that reads through a file descriptor, so renames do not affect it. Its size is fixed at creation."""
 
     def __init__(self, descriptor: int) -> None:
         self._descriptor = descriptor
@@ -54,7 +54,10 @@ class OpenFile:
 
 
 def open_regular(path: Path) -> int:
-    """A descriptor of a regular file of a bounded size. A pipe or a device is never waited for. Raises NotReadable."""
+    """Open a regular file of plausible size, and return its descriptor. Raises NotReadable.
+
+    This never blocks on a pipe or a device.
+    """
     try:
         descriptor = os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC)
     except OSError as error:
@@ -72,7 +75,7 @@ def open_regular(path: Path) -> int:
 
 
 def verify(path: Path, *, sbom: Path | None = None) -> BinaryFacts:
-    """Look at the file, and name what lies beside it. Raises NotReadable."""
+    """Classify the binary at a path, and note any .NET runtime files next to it. Raises NotReadable."""
     descriptor = open_regular(path)
     try:
         facts = examine(descriptor, path=str(path))
@@ -83,25 +86,25 @@ def verify(path: Path, *, sbom: Path | None = None) -> BinaryFacts:
 
 
 def examine(descriptor: int, *, path: str) -> BinaryFacts:
-    """Look at an open file."""
+    """Classify the file behind an open descriptor. A read error gives the class ``damaged``."""
     source = OpenFile(descriptor)
     try:
         return classify(source, path=path)
-    except (Malformed, OSError) as error:  # an OSError here: the disk, or a network below it, gave up in the middle
+    except (Malformed, OSError) as error:  # OSError: the disk or network failed mid-read
         return BinaryFacts(
             path=path, digest="", size=source.size, format="other", binary_class="damaged", refusals=(str(error),)
         )
 
 
 def digest_of(path: Path) -> str:
-    """The SHA-256 of a whole file. Raises NotReadable."""
+    """Return the SHA-256 of a file. Raises NotReadable."""
     descriptor = open_regular(path)
     with os.fdopen(descriptor, "rb") as file:
         return hashlib.file_digest(file, "sha256").hexdigest()
 
 
 def _beside(path: Path) -> tuple[str, ...]:
-    """What lies in the folder of the file itself (symbolic links followed) and is for a .NET runtime."""
+    """Describe the .NET runtime files in a binary's directory, after following symbolic links."""
     real = path.resolve()
     try:
         with os.scandir(real.parent) as entries:
@@ -126,7 +129,7 @@ def _is_assembly(path: Path) -> bool:
 
 
 def host_platform() -> str:
-    """The runtime identifier of this machine, such as ``linux-x64``."""
+    """Return the runtime identifier of this machine, such as ``linux-x64``."""
     system = _SYSTEMS.get(platform.system(), platform.system().lower())
     libc = platform.libc_ver()[0]
     musl = "musl-" if system == "linux" and not libc else ""
@@ -134,14 +137,16 @@ def host_platform() -> str:
 
 
 def objections(facts: BinaryFacts, *, demand: Demand, wanted: str = "", digest: str = "") -> tuple[str, ...]:
-    """Why this file may not take the place of a binary that is demanded so; nothing where it may.
+    """Return the reasons why a binary does not meet its requirements. Empty if it meets them.
 
-    ``wanted``: the runtime identifier; ``digest``: the SHA-256 that it must have. Both are held whatever the demand is.
+    ``runtime`` is the expected runtime identifier, and ``digest`` the expected SHA-256. The digest is always checked. The
+    platform is not checked if the requirement is ``any``.
     """
     return tuple(_objections(facts, demand=demand, wanted=wanted, digest=digest))
 
 
 def _objections(facts: BinaryFacts, *, demand: Demand, wanted: str, digest: str) -> Iterator[str]:
+    """Yield each way in which a binary fails the required digest, class or platform."""
     if not facts.digest:
         yield "it could not be read completely"
     if digest and facts.digest != digest:
@@ -159,5 +164,5 @@ def _objections(facts: BinaryFacts, *, demand: Demand, wanted: str, digest: str)
 
 
 def _fits(found: str, wanted: str, *, static: bool) -> bool:
-    """A static program needs no C library of the machine's: it fits both kinds of Linux."""
+    """Return whether a binary's platform fits the expected one. A static binary fits both glibc and musl Linux."""
     return found == wanted or (static and found.replace("-musl", "") == wanted.replace("-musl", ""))

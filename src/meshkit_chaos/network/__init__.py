@@ -1,1 +1,4 @@
-"""The network lab: members in network namespaces of their own, and a switch between them whose links can be shaped."""
+"""Networking: HTTP and TCP clients for members, and isolated networks whose links can be shaped.
+
+In an isolated network, each member has its own network namespace, and a switch connects them.
+"""

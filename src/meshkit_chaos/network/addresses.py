@@ -1,7 +1,7 @@
-"""Addresses of a lab: a private segment derived from its marker. Pure.
+"""The IPv4 addresses of an isolated network: a private subnet derived from the environment's marker.
 
-Segments of different labs are not connected to each other or to the machine; they differ so that a trace of packets tells which
-lab it is of.
+Isolated networks are not connected to each other or to the machine. Their subnets differ so that a packet trace shows which
+network it came from.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ MOST: Final = 250
 
 
 def addresses(marker: str, names: Sequence[str]) -> dict[str, str]:
-    """Name → IPv4 address, in the order of the names. Raises ValueError for more than a segment holds."""
+    """Assign an IPv4 address to each name, in order. Raises ValueError if the subnet is too small."""
     if len(names) > MOST:
         raise ValueError(f"an isolated network supports at most {MOST} members, but there are {len(names)}")
     first, second = hashlib.blake2s(marker.encode(), digest_size=2).digest()
@@ -23,11 +23,11 @@ def addresses(marker: str, names: Sequence[str]) -> dict[str, str]:
 
 
 def packed(address: str) -> bytes:
-    """As it stands in a packet."""
+    """Convert a dotted IPv4 address to its four bytes."""
     return bytes(int(part) for part in address.split("."))
 
 
 def hosts_file(addresses: dict[str, str]) -> str:
-    """What every member has as ``/etc/hosts``: each member by its name."""
+    """Return the content of the members' ``/etc/hosts``, which lists every member by name."""
     lines = ("127.0.0.1 localhost", *(f"{address} {name}" for name, address in addresses.items()))
     return "\n".join(lines) + "\n"

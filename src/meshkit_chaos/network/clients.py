@@ -1,8 +1,8 @@
-"""HTTP clients for members: whom they trust, what they show, and what becomes of connections that a member lets go of.
+"""HTTP clients for members: their TLS settings, and retries on connections that a member has closed.
 
-Takes the certificates that an environment's document names; gives clients. Where it names none, ``SSL_CERT_FILE``,
-``SSL_CERT_DIR`` or the system say whom to trust. No proxy is used. Certificates that cannot be read are the cause why each
-request fails, so that no rollback ends for want of a file; ``refuse_unreadable`` tells of them before a run.
+Certificates come from the environment file. If it names none, ``SSL_CERT_FILE``, ``SSL_CERT_DIR`` or the system determine which
+authorities are trusted. No proxy is used. Unreadable certificates make each request fail instead of raising, so that a missing
+file cannot abort a rollback. ``require_usable_certificates`` reports them before a run.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from meshkit_chaos.scenario.metric_sources import TlsFiles
 _SAFE: Final = frozenset({"GET", "HEAD", "OPTIONS"})
 _LOOKING: Final = "only_looks"
 ONLY_LOOKS: Final = {_LOOKING: True}
-"""Extensions of a request that changes nothing, whatever its method: it may be sent again."""
+"""Request extensions that mark a request as free of side effects, whatever its method, so it may be retried."""
 _LET_GO: Final = (httpx2.RemoteProtocolError, httpx2.ReadError, httpx2.WriteError)
 _TRUST: Final = frozenset({"SSL_CERT_FILE", "SSL_CERT_DIR"})
 Stamp = tuple[str, str, tuple[int, ...]]
@@ -32,9 +32,9 @@ _USUAL: Final = httpx2.Limits(max_connections=1000, max_keepalive_connections=20
 
 
 class MemberTransport(httpx2.AsyncHTTPTransport):
-    """A request that met a kept connection which the member had closed is sent again on another one, as Go's client does it.
+    """An HTTP transport that retries a read-only request if the member had closed the kept-alive connection.
 
-    On a new connection the same is an answer: the member's.
+    Go's client does the same. On a new connection, the same error counts as the member's failure.
     """
 
     def __init__(self, *, tls: ssl.SSLContext, limits: httpx2.Limits, connect: Connect | None = None) -> None:
@@ -58,7 +58,7 @@ class MemberTransport(httpx2.AsyncHTTPTransport):
 
 
 class _Refusing(httpx2.AsyncBaseTransport):
-    """Sends nothing, and says why."""
+    """An HTTP transport that fails every request with a fixed reason."""
 
     def __init__(self, why: str) -> None:
         self._why = why
@@ -68,7 +68,7 @@ class _Refusing(httpx2.AsyncBaseTransport):
 
 
 class MemberClient(httpx2.AsyncClient):
-    """A general client, plus ``repeated``: a cheaper way to the same members for requests that are repeated many times."""
+    """An HTTP client for members, with ``repeated`` as a cheaper client for GET requests that are sent many times."""
 
     def __init__(self, *, tls: ssl.SSLContext, limits: httpx2.Limits, connect: Connect | None, timeout: float | None) -> None:
         transport = MemberTransport(tls=tls, limits=limits, connect=connect)
@@ -92,7 +92,10 @@ def member_client(
     limits: httpx2.Limits = _USUAL,
     timeout: float | None = 30,
 ) -> httpx2.AsyncClient:
-    """``folder``: what the files are relative to. ``connect``: how a connection begins, where it is not as usual."""
+    """Create an HTTP client for members. If the TLS files are unusable, every request fails with the reason.
+
+    ``folder`` is the base of relative file paths. ``connect`` opens connections if members cannot be reached directly.
+    """
     try:
         tls = tls_context(files, folder, of="the members")
     except CannotRun as unreadable:
@@ -101,12 +104,15 @@ def member_client(
 
 
 def refuse_unreadable(files: TlsFiles | None, folder: Path) -> None:
-    """Raises CannotRun where the members' certificates cannot be used."""
+    """Raise CannotRun if the TLS files for connecting to members cannot be loaded."""
     tls_context(files, folder, of="the members")
 
 
 def tls_context(files: TlsFiles | None, folder: Path, *, of: str) -> ssl.SSLContext:
-    """Whom to trust and what to show. Raises CannotRun."""
+    """Build a client TLS context from the trusted authorities and client certificate in ``files``.
+
+    Raises CannotRun, whose message names the peer ``of``, if the files cannot be loaded.
+    """
     try:
         if files is None:
             return _usual_context(tuple(map(_stamp, sorted(_TRUST & os.environ.keys()))))
@@ -124,13 +130,16 @@ def tls_context(files: TlsFiles | None, folder: Path, *, of: str) -> ssl.SSLCont
 
 @lru_cache(maxsize=4)
 def _usual_context(trusted: tuple[Stamp, ...]) -> ssl.SSLContext:
-    """Reading all authorities that the world trusts takes longer than most requests: done once, never changed afterwards."""
-    del trusted  # read from the environment itself; another one there is another context
+    """Return the default TLS context, cached because loading the trusted authorities is slower than most requests.
+
+    ``trusted`` is only the cache key. The context must not be modified.
+    """
+    del trusted  # only a cache key; httpx reads the variables itself
     return httpx2.create_ssl_context()
 
 
 def _stamp(variable: str) -> Stamp:
-    """What a variable names, and what tells whether that has changed."""
+    """Return an environment variable's name, the path in it, and file metadata that shows if that file changed."""
     path = os.environ[variable]
     try:
         found = Path(path).stat()

@@ -1,4 +1,4 @@
-"""Open a TCP connection to a member from this machine, without charging the member for the name lookup."""
+"""Open a TCP connection to a member from this machine, without counting the DNS lookup as the member's time."""
 
 from __future__ import annotations
 
@@ -16,13 +16,13 @@ _OUR_SHORTAGES: Final = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOBUFS, er
 
 
 async def connect(host: str, port: int) -> _Streams:
-    """Raises OSError. A name that does not exist counts against the member."""
+    """Open a TCP connection to a host. Raises OSError. A name that does not exist counts as the member's failure."""
     addresses = await _addresses(host, port)
     return await (_open(addresses[0], port) if len(addresses) == 1 else _first_to_open(addresses, port))
 
 
 async def _first_to_open(addresses: list[str], port: int) -> _Streams:
-    """Try the next address when one fails or is slow, as RFC 8305 describes."""
+    """Connect to the first address that accepts, trying the next when one fails or is slow (RFC 8305)."""
     attempts: list[asyncio.Task[_Streams]] = []
     winner = None
     try:
@@ -41,6 +41,7 @@ async def _first_to_open(addresses: list[str], port: int) -> _Streams:
 
 
 async def _addresses(host: str, port: int) -> list[str]:
+    """Resolve a host name to IP addresses, with the request's stopwatch paused during the lookup."""
     try:
         return [str(ipaddress.ip_address(host))]
     except ValueError:
@@ -56,9 +57,10 @@ async def _addresses(host: str, port: int) -> list[str]:
 
 
 async def _open(address: str, port: int) -> _Streams:
+    """Open a TCP connection to an IP address, and attribute a local resource shortage to the runner."""
     try:
         return await asyncio.open_connection(address, port)
-    except OverflowError as error:  # a port that cannot be one
+    except OverflowError as error:  # the port is out of range
         raise OSError(str(error)) from None
     except OSError as error:
         if error.errno in _OUR_SHORTAGES:

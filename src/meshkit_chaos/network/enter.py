@@ -1,8 +1,9 @@
-"""Become a program inside a member's network. A script of its own, started as ``python -I -S enter.py``, which imports little.
+"""A launcher script that enters a member's network namespace and execs a program there.
 
-``enter.py REPORT NAMESPACES HOSTS USER PROGRAM ARGUMENT…``: descriptors of a pipe and of namespaces (a user namespace first,
-where there is one), a file that stands in for ``/etc/hosts``, and as whom the program runs (``UID:GID:GROUP,GROUP``). The pipe
-is closed when the program has taken this process over; what is written there before says why it could not.
+It runs as ``python -I -S enter.py REPORT NAMESPACES HOSTS USER PROGRAM ARGUMENT…`` and imports little. ``REPORT`` is the
+descriptor of a pipe, and ``NAMESPACES`` are descriptors of namespaces, with the user namespace first if there is one. ``HOSTS``
+replaces ``/etc/hosts``, and ``USER`` is ``UID:GID:GROUP,GROUP``. The pipe closes on a successful exec. Anything written to it
+before that explains a failure.
 """
 
 from __future__ import annotations
@@ -17,13 +18,14 @@ _MS_BIND = 0x1000
 
 
 def _checked(result: int, what: str) -> None:
+    """Raise OSError from ``errno`` if a C library call returned a non-zero result."""
     if result != 0:
         number = ctypes.get_errno()
         raise OSError(number, f"{what}: {os.strerror(number)}")
 
 
 def main(report: int, namespaces: list[int], hosts: str, user: str, words: list[str]) -> None:
-    """Become the program of ``words``, in these namespaces and as this user (``UID:GID:GROUP,…``; empty: as before)."""
+    """Enter these namespaces, switch to ``user`` (``UID:GID:GROUP,…``, or empty for no change), and exec ``command``."""
     os.set_inheritable(report, False)
     libc = ctypes.CDLL(None, use_errno=True)
     for descriptor in namespaces:
@@ -39,7 +41,7 @@ def main(report: int, namespaces: list[int], hosts: str, user: str, words: list[
         os.setresgid(int(gid), int(gid), int(gid))
         os.setresuid(int(uid), int(uid), int(uid))
     program, *argv = words
-    os.execvp(program, argv)  # noqa: S606  # what the operator configured, never by way of a shell
+    os.execvp(program, argv)  # noqa: S606  # the user's own command, run without a shell
 
 
 if __name__ == "__main__":

@@ -1,8 +1,8 @@
-"""All links of a lab and what is in force on them: packets go in, packets come out, now or later. Pure.
+"""The links of an isolated network and their fault layers, which deliver, delay or drop each packet.
 
-Takes levers, packets and instants (monotonic ns); gives what is to be delivered to whom. A layer ends by itself when its time
-is over. A packet that a lifted layer held back is then late only by what the others add; one that is on its way when a layer
-changes keeps its time; what is held when a link is cut never arrives.
+Times are monotonic ns and are passed in by the caller. A layer expires by itself. A packet that a lifted layer held is then
+delayed only by the other layers. A packet in flight when a layer changes keeps its delivery time, and a packet that is held
+when its link is cut never arrives.
 """
 
 from __future__ import annotations
@@ -17,17 +17,19 @@ from meshkit_chaos.network.packets import NO_PORTS, Ends
 from meshkit_chaos.network.treatment import Draw, SharedRate, Tally, Treatment
 
 Link = tuple[str, str]
-"""Sender and receiver."""
+"""A sender and a receiver."""
 Delivery = tuple[str, bytes]
-"""Receiver and packet."""
+"""A receiver and a packet."""
 Key = tuple[str, str]
-"""A layer: the member that sends, and the layer's name."""
+"""The identifier of a layer: the sending member and the layer's name."""
 MOST_HELD: Final = 256 * 1024 * 1024
-"""Bytes that are held back at most: what comes on top is dropped, and counted as such."""
+"""The most bytes that are held for delayed delivery. Further packets are dropped, and counted as such."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Layer:
+    """An active network fault: its call, expiry time, packet counters, and the state of each link that it affects."""
+
     call: Shape
     until: int
     tally: Tally
@@ -36,7 +38,7 @@ class _Layer:
 
 @dataclass(frozen=True, slots=True, order=True)
 class _Held:
-    """A packet on its way, and by how much each layer made it late."""
+    """A packet that awaits delivery at the time ``at``, with the delay that each layer added."""
 
     at: int
     number: int
@@ -45,15 +47,17 @@ class _Held:
     late: tuple[tuple[Key, int], ...] = field(compare=False)
 
     def without(self, key: Key, now: int) -> _Held:
+        """Return this packet with the delay of the layer ``key`` removed, without moving its delivery into the past."""
         spared = sum(by for layer, by in self.late if layer == key)
         return replace(self, at=max(min(self.at, now), self.at - spared)) if spared else self
 
 
 @dataclass(slots=True)
 class Fabric:
-    """``draws``: chance by its name, so that each layer on each link has its own, whatever happens on others.
+    """The set of links between members, which applies the active network faults to each packet.
 
-    ``ports``: by member and by name, the numbers of ports that a policy may be for.
+    ``make_random`` creates a random source from a name, so that each layer on each link has an independent one. ``ports`` holds
+    the port numbers that a policy may refer to, by member and port name.
     """
 
     draws: Callable[[str], Draw]
@@ -64,13 +68,13 @@ class Fabric:
     _held_bytes: int = 0
     _number: int = 0
     version: int = 0
-    """Another number whenever links are shaped that were not, or no longer are."""
+    """A number that changes whenever the set of shaped links may have changed."""
     _first_end: int | None = None
 
     def change(self, call: Shape | Unshape, now: int) -> None:
-        """Idempotent: a layer that is there as it is asked for goes on, and its time begins anew.
+        """Add or remove a network fault layer. Adding an identical layer again only restarts its duration.
 
-        Raises ValueError for a port that nobody has.
+        Raises ValueError if the policy names a port that a member does not have.
         """
         key = call.member, call.layer
         there = self._layers.get(key)
@@ -94,7 +98,7 @@ class Fabric:
             for receiver in call.towards
         }
         for link, treatment in on.items():
-            if there is not None and link in there.on:  # what it holds back is still on its way
+            if there is not None and link in there.on:  # its held packets are still in flight
                 treatment.last_due = there.on[link].last_due
         self._put(key, _Layer(call, until, tally, on))
         if there is not None:
@@ -102,7 +106,7 @@ class Fabric:
         self._rewire((there.on if there is not None else {}) | on)
 
     def _ports_on(self, link: Link, policy: LinkPolicy) -> Ends:
-        """The numbers of the policy's port on either side, where that side is one of those whose port it is."""
+        """Return the policy's port number for the sender and the receiver of a link, empty for a side it does not cover."""
         if policy.only != "port":
             return NO_PORTS
         for member in policy.port_of:
@@ -118,18 +122,20 @@ class Fabric:
         self._first_end = min(one.until for one in self._layers.values())
 
     def _lift(self, key: Key, now: int) -> None:
+        """Remove a layer, and take its delay off the packets that it holds."""
         layer = self._layers.pop(key)
         self._rewire(layer.on)
         self._let_go(key, layer.on.keys(), now)
         self._first_end = min((left.until for left in self._layers.values()), default=None)
 
     def _let_go(self, key: Key, links: Collection[Link], now: int) -> None:
-        """Packets on these links are no longer late on this layer's account."""
+        """Take the delay that the layer ``key`` added off the held packets on these links."""
         if links and self._held:
             self._held = [one.without(key, now) if one.link in links else one for one in self._held]
             heapq.heapify(self._held)
 
     def _rewire(self, links: Iterable[Link]) -> None:
+        """Recompute which layers apply to each of these links."""
         self.version += 1
         for link in links:
             self._links[link] = tuple((key, layer.on[link]) for key, layer in self._layers.items() if link in layer.on)
@@ -140,7 +146,10 @@ class Fabric:
         return link in self._links
 
     def send(self, link: Link, packet: bytes, now: int) -> list[bytes]:
-        """What arrives at once; the rest is held until it is due. The layers act one after another, the oldest first."""
+        """Pass a packet through a link's layers, oldest first, and return the packets to deliver immediately.
+
+        Delayed packets are held until they are due.
+        """
         arrivals: list[tuple[int, bytes, tuple[tuple[Key, int], ...]]] = [(now, packet, ())]
         treatments = self._links.get(link, ())
         for key, treatment in treatments:
@@ -150,7 +159,7 @@ class Fabric:
                 for later, treated in treatment.treat(one, at)
             ]
         at_once = []
-        overdue = bool(self._held) and self._held[0].at <= now  # what is due and not yet delivered goes first
+        overdue = bool(self._held) and self._held[0].at <= now  # overdue packets go first
         for at, one, late in arrivals:
             if at <= now and not overdue:
                 at_once.append(one)
@@ -163,7 +172,7 @@ class Fabric:
         return at_once
 
     def due(self, now: int) -> list[Delivery]:
-        """End the layers whose time is over, and give what is to be delivered by now, in order."""
+        """Remove expired layers, and return the held packets that are due by ``now``, in order."""
         if self._first_end is not None and self._first_end <= now:
             for key in [key for key, layer in self._layers.items() if layer.until <= now]:
                 self._lift(key, now)
@@ -176,6 +185,7 @@ class Fabric:
         return out
 
     def _is_cut(self, link: Link, packet: bytes) -> bool:
+        """Return whether an active layer cuts the link for this packet, and count the drop if so."""
         for _, treatment in self._links.get(link, ()):
             if treatment.policy.cut and treatment.is_for(packet):
                 treatment.tally.seen += 1
@@ -184,12 +194,12 @@ class Fabric:
         return False
 
     def next_at(self) -> int | None:
-        """When ``due`` must be asked again at the latest."""
+        """Return the time by which ``pop_due`` must be called again, or None if nothing is pending."""
         first_held = self._held[0].at if self._held else None
         return min((at for at in (self._first_end, first_held) if at is not None), default=None)
 
     def in_force(self, now: int) -> dict[str, dict[str, PacketCounts]]:
-        """By member that sends and by layer, what happened to packets."""
+        """Return the packet counts of the active layers, by sending member and layer name."""
         out: dict[str, dict[str, PacketCounts]] = {}
         for (member, name), layer in sorted(self._layers.items()):
             if layer.until > now:

@@ -1,6 +1,6 @@
-"""An HTTP connection pool whose connections are opened by a given function, such as inside a member's own namespace.
+"""An HTTP connection pool whose connections are opened by a given function, such as inside a member's namespace.
 
-Takes a function that connects; gives the connections of an HTTP client. Unix sockets are refused: no member is reached by one.
+Unix sockets are not supported, because no member is reached through one.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ Connect = Callable[[str, int], Awaitable[Streams]]
 
 
 def door_pool(connect: Connect, *, tls: ssl.SSLContext, limits: httpx2.Limits) -> httpcore2.AsyncConnectionPool:
-    """As usual, but for how a connection begins."""
+    """Create an HTTP connection pool that opens its TCP connections with ``connect``."""
     return httpcore2.AsyncConnectionPool(
         ssl_context=tls,
         max_connections=limits.max_connections,
@@ -33,6 +33,8 @@ def door_pool(connect: Connect, *, tls: ssl.SSLContext, limits: httpx2.Limits) -
 
 
 class _Backend(httpcore2.AsyncNetworkBackend):
+    """An httpcore network backend that opens connections with a given function."""
+
     def __init__(self, connect: Connect) -> None:
         self._connect = connect
 
@@ -40,8 +42,8 @@ class _Backend(httpcore2.AsyncNetworkBackend):
         self,
         host: str,
         port: int,
-        timeout: float | None = None,  # noqa: ASYNC109  # as the class above has it
-        local_address: str | None = None,  # noqa: ARG002  # members are reached from where they are
+        timeout: float | None = None,  # noqa: ASYNC109  # as in the base class
+        local_address: str | None = None,  # noqa: ARG002  # the source address is never chosen
         socket_options: Iterable[Any] | None = None,  # noqa: ARG002  # none are set
     ) -> httpcore2.AsyncNetworkStream:
         async with _as_http_errors(timeout, httpcore2.ConnectTimeout, httpcore2.ConnectError):
@@ -52,6 +54,8 @@ class _Backend(httpcore2.AsyncNetworkBackend):
 
 
 class _Stream(httpcore2.AsyncNetworkStream):
+    """An httpcore network stream on top of an asyncio reader and writer."""
+
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self._reader = reader
         self._writer = writer
@@ -91,13 +95,13 @@ class _Stream(httpcore2.AsyncNetworkStream):
                 return self._writer.get_extra_info("peername")
             case "socket":
                 return socket
-            case "is_readable":  # between requests, that is a connection which the other side has closed
+            case "is_readable":  # between requests, this means that the peer closed it
                 return self._reader.at_eof() or socket is None or _readable(socket)
         return None
 
 
 def _readable(socket: Any) -> bool:
-    """``select`` would fail for a descriptor above 1023."""
+    """Return whether a socket has data or was closed. This uses ``poll``, as ``select`` fails for descriptors above 1023."""
     poll = select.poll()
     poll.register(socket, select.POLLIN)
     return bool(poll.poll(0))
@@ -105,6 +109,7 @@ def _readable(socket: Any) -> bool:
 
 @asynccontextmanager
 async def _as_http_errors(within: float | None, late: type[Exception], failed: type[Exception]) -> AsyncIterator[None]:
+    """Apply a timeout to the block, and translate timeouts and OSError into the given httpcore exceptions."""
     try:
         async with asyncio.timeout(within):
             yield

@@ -1,6 +1,7 @@
-"""The control socket of a lab: requests in, replies and descriptors out. The process around it is ``keeper_main``.
+"""The server on an isolated network's control socket, which answers requests with replies and file descriptors.
 
-Only processes of this user get through: the socket lies in a folder that is theirs, and the kernel says who asks.
+It runs in the ``keeper_main`` process. Only this user's processes are served: the socket is in a private directory, and the
+kernel reports each peer's user.
 """
 
 from __future__ import annotations
@@ -26,17 +27,23 @@ _MOST_CALLERS: Final = 256
 
 
 class Shaper(Protocol):
-    """What keeps link policies: the userspace switch, or the kernel."""
+    """A backend that enforces link policies: the userspace switch or the kernel's netem."""
 
     def change(self, call: Shape | Unshape) -> None:
-        """Raises OSError, ValueError."""
+        """Add or remove a network fault layer. Raises OSError or ValueError."""
         ...
 
-    def in_force(self) -> dict[str, dict[str, PacketCounts]]: ...
+    def in_force(self) -> dict[str, dict[str, PacketCounts]]:
+        """Return the packet counts of the active layers, by sending member and layer name."""
+        ...
 
 
 class Keeper:
-    """Answers requests. ``namespaces`` by name; ``user``: the user namespace that they are of, if not the machine's."""
+    """The server that handles requests on an isolated network's control socket.
+
+    ``namespaces`` holds each member's network namespace descriptor. ``user`` is the user namespace that owns them, unless that
+    is the machine's.
+    """
 
     def __init__(self, path: Path, *, namespaces: Mapping[str, int], home: int, user: int | None, shaper: Shaper) -> None:
         self._namespaces = dict(namespaces)
@@ -45,7 +52,7 @@ class Keeper:
         self._shaper = shaper
         self._listener = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         at_folder = os.open(path.parent, os.O_PATH | os.O_DIRECTORY)
-        try:  # by way of the folder: an address of this family holds no long path
+        try:  # via the directory's descriptor, because socket paths must be short
             self._listener.bind(f"/proc/self/fd/{at_folder}/{path.name}")
         finally:
             os.close(at_folder)
@@ -56,23 +63,23 @@ class Keeper:
         self._poll.register(self._listener, select.EPOLLIN)
 
     def fileno(self) -> int:
-        """A descriptor that can be read from when somebody wants something."""
+        """Return a descriptor that becomes readable when a client connects or sends a request."""
         return self._poll.fileno()
 
     def answer_all(self) -> None:
-        """Everyone who has asked. Nobody is waited for: who called and hangs holds nothing up."""
+        """Accept new connections and answer all pending requests, without ever blocking on a client."""
         for descriptor, _ in self._poll.poll(0):
             if descriptor == self._listener.fileno():
                 self._let_in()
                 continue
             caller = self._callers.pop(descriptor, None)
             if caller is not None:
-                with caller, contextlib.suppress(OSError):  # it may have gone away
+                with caller, contextlib.suppress(OSError):  # the client may have gone
                     self._poll.unregister(descriptor)
                     self._answer(caller)
 
     def _let_in(self) -> None:
-        """All who call now; where too many say nothing, the one that has done so for longest is hung up on."""
+        """Accept all waiting connections. If too many are idle, the oldest is closed."""
         with contextlib.suppress(BlockingIOError):
             while True:
                 caller, _ = self._listener.accept()
@@ -83,6 +90,7 @@ class Keeper:
                     self._callers.pop(next(iter(self._callers))).close()
 
     def _answer(self, connection: socket.socket) -> None:
+        """Read one request from a connection, and send the reply with its descriptors."""
         reply, descriptors = self._reply(connection.recv(say.LARGEST)) if _is_ours(connection) else (_FOREIGN, [])
         try:
             connection.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, say.LARGEST)
@@ -94,9 +102,11 @@ class Keeper:
 
     @property
     def _kept(self) -> set[int]:
+        """The namespace descriptors, which must stay open after they are sent to a client."""
         return {*self._namespaces.values(), *(() if self._user is None else (self._user,))}
 
     def _reply(self, data: bytes) -> tuple[say.Reply, list[int]]:
+        """Decode and execute a request, and return the reply and the descriptors to send. Errors become a rejection."""
         try:
             request = say.request_of(data)
             for name in say.members_of(request):
@@ -125,5 +135,6 @@ _FOREIGN: Final = say.SwitchRefused(reason="this network belongs to another user
 
 
 def _is_ours(connection: socket.socket) -> bool:
+    """Return whether the peer of a Unix socket runs as the same user as this process."""
     _, user, _ = struct.unpack("3i", connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, struct.calcsize("3i")))
     return bool(user == os.geteuid())

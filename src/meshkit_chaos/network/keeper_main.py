@@ -1,7 +1,8 @@
-"""The process that a lab's network is: it holds the namespaces and forwards the packets. An environment starts it, not people.
+"""The process that holds an isolated network's namespaces and forwards its packets.
 
-Takes its settings as its argument; prints one line when all is up, or why it cannot be. It ignores what a
-terminal sends: it ends with its environment, by SIGKILL, and everything that it made ends with it.
+An environment starts it; users do not. It takes its settings as its argument, and prints one line when the network is up or
+cannot be created. It ignores terminal signals, and is ended by SIGKILL with its environment. Everything that it created
+disappears with it.
 """
 
 from __future__ import annotations
@@ -44,7 +45,7 @@ _NOT_PERMITTED: Final = frozenset({errno.EPERM, errno.EACCES})
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Built:
-    """A network that is up. ``serve`` with a control descriptor and what answers there: for ever."""
+    """An isolated network that is up. ``serve`` runs forever, given the control descriptor and its request handler."""
 
     backend: Literal["userspace", "netem"]
     namespaces: dict[str, int]
@@ -53,7 +54,7 @@ class _Built:
 
 
 class _Userspace:
-    """The switch's own fabric as a ``Shaper``."""
+    """A ``Shaper`` that applies link policies in the userspace switch."""
 
     def __init__(self, switch: Switch, clock: Clock) -> None:
         self._switch = switch
@@ -67,7 +68,10 @@ class _Userspace:
 
 
 def _build(settings: say.LabSettings, clock: Clock, *, home: int) -> _Built:
-    """As the backend says; ``auto`` is the switch, and the kernel only where there can be no switch. Raises OSError."""
+    """Create the network with the configured backend. Raises OSError.
+
+    ``auto`` uses the userspace switch, and falls back to netem only if TUN devices are unavailable.
+    """
     if settings.backend != "netem":
         try:
             return _with_switch(settings, clock, home=home)
@@ -108,7 +112,10 @@ def _with_netem(settings: say.LabSettings, clock: Clock, *, home: int) -> _Built
 
 
 def leave_the_machine() -> bool:
-    """Into a network of our own; whether that took a user namespace. Raises OSError where the kernel allows neither."""
+    """Move this process into a new network namespace, and return whether that required a user namespace.
+
+    Raises OSError if the kernel allows neither way.
+    """
     try:
         leave_for_new(CLONE_NEWNET)
     except OSError as error:
@@ -121,7 +128,7 @@ def leave_the_machine() -> bool:
 
 
 def hint_for(error: OSError | ImportError) -> str:
-    """What to do about it; empty where nobody knows."""
+    """Return advice for an error in setting up the network, or an empty string if there is none."""
     if isinstance(error, ImportError):
         return "install the extra meshkit-chaos[network]"
     if error.filename == str(TUN):
@@ -136,10 +143,10 @@ def hint_for(error: OSError | ImportError) -> str:
 
 
 def main() -> int:
-    """Set up, say so, serve for ever; 1 with the reason on standard output where it cannot be set up."""
+    """Set up the network, report that it is ready, and serve forever. On failure, print the reason and return 1."""
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, signal.SIG_IGN)
-    gc.freeze()  # what was imported stays: collections need not look through it
+    gc.freeze()  # the collector need not scan imported modules
     settings = decode(sys.argv[1], say.LabSettings)
     clock = SystemClock()
     try:
@@ -159,19 +166,22 @@ def main() -> int:
     if settings.tied:
         _end_with_standard_input(Path(settings.folder))
     be_punctual()
-    with contextlib.suppress(PermissionError):  # packets that wait for a busy processor are late; without the right, they are
+    with contextlib.suppress(PermissionError):  # best effort: a busy CPU would delay packets
         os.setpriority(os.PRIO_PROCESS, 0, _BEFORE_OTHERS)
     if built.backend == "userspace":
         gc.collect()
         gc.freeze()
-        gc.disable()  # nothing in the switch refers to itself, and a packet must not wait for a collection
+        gc.disable()  # the switch creates no cycles, and collections would delay packets
     _tell(say.SwitchReady(backend=built.backend, user=user))
     built.serve(keeper.fileno(), keeper.answer_all)
     return 0
 
 
 def _end_with_standard_input(folder: Path) -> None:
-    """Whoever asked for this network holds the other end, and nobody else knows of it: when that is closed, nothing is left."""
+    """Start a thread that removes ``folder`` and exits this process when stdin is closed.
+
+    Only the parent knows of this network, and it holds the other end of stdin, so nothing is left behind when it dies.
+    """
 
     def wait() -> None:
         with contextlib.suppress(OSError):

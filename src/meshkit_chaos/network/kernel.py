@@ -1,6 +1,6 @@
-"""The few calls to the kernel that Python 3.11 has no name for: namespaces entered, left and made, and TUN devices.
+"""System calls that Python 3.11 has no function for: entering and creating namespaces, and opening TUN devices.
 
-Takes descriptors and names; raises OSError with the call's name, as the kernel has it.
+Failures raise OSError with the name of the call.
 """
 
 from __future__ import annotations
@@ -24,25 +24,26 @@ _LIBC: Final = ctypes.CDLL(None, use_errno=True)
 
 
 def _checked(result: int, what: str) -> None:
+    """Raise OSError from ``errno`` if a C library call returned a non-zero result."""
     if result != 0:
         number = ctypes.get_errno()
         raise OSError(number, f"{what}: {os.strerror(number)}")
 
 
 def enter(namespace: int, kind: int) -> None:
-    """Move the calling thread into the namespace of a descriptor."""
+    """Move the calling thread into the namespace that a descriptor refers to."""
     _checked(_LIBC.setns(namespace, kind), "setns")
 
 
 def leave_for_new(kind: int) -> None:
-    """Move the calling thread into a new namespace of its own."""
+    """Move the calling thread into a new namespace of the given kind."""
     _checked(_LIBC.unshare(kind), "unshare")
 
 
 def become_own_administrator() -> None:
-    """Enter a new user namespace in which this user stays itself and may administer the networks that it makes there.
+    """Enter a new user namespace in which this user keeps its ids and may administer the networks that it creates.
 
-    Only a process with a single thread can.
+    The process must have a single thread.
     """
     user, group = os.geteuid(), os.getegid()
     leave_for_new(CLONE_NEWUSER)
@@ -54,7 +55,7 @@ def become_own_administrator() -> None:
 
 
 def open_tun(name: str) -> int:
-    """A new TUN device in the network namespace of the calling thread; it lives as long as its descriptor is open."""
+    """Create a TUN device in the calling thread's network namespace. It exists as long as the descriptor is open."""
     descriptor = os.open(TUN, os.O_RDWR | os.O_NONBLOCK | os.O_CLOEXEC)
     try:
         fcntl.ioctl(descriptor, _TUNSETIFF, struct.pack("16sH22x", name.encode(), _IFF_TUN_NO_PI))
@@ -65,5 +66,5 @@ def open_tun(name: str) -> int:
 
 
 def be_punctual() -> None:
-    """Let the kernel end this thread's waits when they are over, not up to 50 µs later to save power."""
+    """Make this thread's timers fire on time, instead of up to 50 µs late to save power."""
     _LIBC.prctl(_PR_SET_TIMERSLACK, 1, 0, 0, 0)

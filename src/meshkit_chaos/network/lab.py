@@ -1,8 +1,8 @@
-"""A lab's network as seen from outside: start its process, change its links, look at them, and reach members behind them.
+"""The client for an isolated network: start its process, change and query its links, and reach its members.
 
-Whoever knows the folder in which the control socket lies can use it: the runner, its watchdog, a later ``recover``. What is
-asked is answered within three seconds, or that is a problem. The way to a member for those who observe it is a socket inside
-the member's own namespace: what they send never passes the switch, so no link policy touches it.
+Any process that knows the control socket's directory can use it: the runner, its watchdog or a later ``recover``. A request
+that is not answered within three seconds is an error. Members are observed through a socket inside their own namespace, so that
+traffic never passes the switch and no link policy affects it.
 """
 
 from __future__ import annotations
@@ -45,21 +45,24 @@ _ANSWERED: Final = (say.Done, say.InForce)
 
 @dataclass(frozen=True, slots=True)
 class Way:
-    """How a program gets to where it is to run: words before its own, and descriptors that must be open for them.
+    """The arguments to put before a command to run it in another network, and the descriptors that they need.
 
-    The last of the words says as whom it runs; empty: as we do.
+    The last argument names the user to run as, and is empty for the current user.
     """
 
     words: tuple[str, ...] = ()
     descriptors: tuple[int, ...] = ()
 
     def become(self, ids: str) -> tuple[str, ...]:
-        """The words for a program that runs as another user: ``UID:GID:GROUP,GROUP``."""
+        """Return the prefix arguments for running the program as another user, given as ``UID:GID:GROUP,GROUP``."""
         return (*self.words[:-1], ids) if self.words else ()
 
 
 class Lab:
-    """``folder`` holds its control socket; ``addresses`` are those of all in it, by name, and ``ports`` those with a name."""
+    """A handle for starting and controlling an isolated network, and for connecting to its members.
+
+    ``folder`` holds its control socket. ``addresses`` maps each name to its IP address, and ``ports`` to its named ports.
+    """
 
     def __init__(
         self, folder: Path, addresses: Mapping[str, str], ports: Mapping[str, Mapping[str, int]] | None = None
@@ -72,9 +75,10 @@ class Lab:
     async def start(
         self, network: Network, *, variables: Mapping[str, str], tied: bool = False
     ) -> tuple[subprocess.Popen[bytes], say.SwitchReady]:
-        """The process, once the network is up. ``variables``: the marker that it bears. Raises EnvironmentProblem.
+        """Start the network's process and return it once the network is up. Raises EnvironmentProblem.
 
-        ``tied``: it ends with this process, whatever ends that, and takes the folder along.
+        ``variables`` are the environment variables with its marker. If ``tied`` is true, it exits when this process ends for
+        any reason, and removes its directory.
         """
         settings = say.LabSettings(
             folder=str(self._folder),
@@ -87,7 +91,7 @@ class Lab:
         (self._folder / _HOSTS).write_text(hosts_file(self.addresses), encoding="ascii")
         log = self._folder / _LOG
         with log.open("wb") as errors:
-            process = subprocess.Popen(  # noqa: ASYNC220  # what takes its time is awaited below
+            process = subprocess.Popen(  # noqa: ASYNC220  # the slow part is awaited below
                 [sys.executable, "-P", "-m", "meshkit_chaos.network.keeper_main", encode(settings).decode()],
                 env={**os.environ, **variables},
                 cwd=self._folder,
@@ -116,23 +120,24 @@ class Lab:
 
     @property
     def control(self) -> Path:
-        """Where it is asked: a socket."""
+        """The path of the network's control socket."""
         return self._folder / say.SOCKET
 
     async def change(self, call: Shape | Unshape) -> None:
-        """Raises EnvironmentProblem."""
+        """Add or remove a network fault layer on a member's links. Raises EnvironmentProblem."""
         await self._ask(say.Change(call=call))
 
     async def in_force(self) -> dict[str, dict[str, PacketCounts]]:
-        """By member that sends and by layer, what happened to packets. Raises EnvironmentProblem."""
+        """Return the packet counts of the active layers, by sending member and layer name. Raises EnvironmentProblem."""
         reply, _ = await self._ask(say.LookRequest())
         assert isinstance(reply, say.InForce)
         return reply.layers
 
     async def connect(self, host: str, port: int, *, origin: str = "") -> Streams:
-        """To a member by its address or name, from inside its own namespace; to any other host as usual. Raises OSError.
+        """Open a TCP connection to a member, by address or name, from inside its own namespace. Raises OSError.
 
-        ``origin``: whose namespace it is from instead. Nobody else is reached from there.
+        Other hosts are reached directly. With ``origin``, the connection starts in that member's namespace instead, from which
+        only members can be reached.
         """
         name = self._names.get(host, host)
         if name not in self.addresses:
@@ -152,7 +157,7 @@ class Lab:
             raise
 
     async def door(self, member: str, kind: say.Transport = "tcp") -> socket.socket:
-        """A socket inside a member's namespace, not connected yet. Raises EnvironmentProblem."""
+        """Return an unconnected socket inside a member's namespace. Raises EnvironmentProblem."""
         _, (descriptor,) = await self._ask(say.OpenDoor(member=member, kind=kind))
         door = socket.socket(fileno=descriptor)
         door.setblocking(False)
@@ -160,9 +165,9 @@ class Lab:
 
     @asynccontextmanager
     async def way_in(self, member: str) -> AsyncIterator[Way]:
-        """For a program that is started inside: a member's network. On leaving, it has taken its process over.
+        """Yield the command prefix that starts one program inside a member's network namespace.
 
-        Raises EnvironmentProblem where it could not.
+        On exit, this waits until the launcher has exec'd the program, and raises EnvironmentProblem if it could not.
         """
         _, namespaces = await self._ask(say.Enter(member=member))
         read, write = os.pipe2(os.O_CLOEXEC | os.O_NONBLOCK)
@@ -185,7 +190,10 @@ class Lab:
             raise EnvironmentProblem(f"cannot start a program in the network of {member}: {why}")
 
     async def _ask(self, request: say.Request) -> tuple[say.Reply, list[int]]:
-        """Raises EnvironmentProblem where it is refused, or nobody answers."""
+        """Send a request on the control socket and return the reply with its descriptors.
+
+        Raises EnvironmentProblem if the request is rejected or not answered.
+        """
         with socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as connection:
             connection.setblocking(False)
             try:
@@ -219,6 +227,7 @@ class Lab:
 
 
 def _read_reply(data: bytes) -> say.Reply | None:
+    """Decode a reply from the network's process, or return None if it is malformed."""
     try:
         return say.reply_of(data)
     except (msgspec.MsgspecError, ValueError):
@@ -231,7 +240,7 @@ def _settle(there: asyncio.Future[None]) -> None:
 
 
 async def _readable(descriptor: int, read: Callable[[], T], within_s: float) -> T | None:
-    """What is read once there is something to be read; None if there is not in time."""
+    """Wait until a descriptor is readable and return the result of ``read``, or None on timeout."""
     loop = asyncio.get_running_loop()
     there: asyncio.Future[None] = loop.create_future()
     loop.add_reader(descriptor, _settle, there)

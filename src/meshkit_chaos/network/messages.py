@@ -1,4 +1,4 @@
-"""What is said over a lab's control socket: one request, one reply, each one message of JSON, at times with descriptors."""
+"""The messages on an isolated network's control socket: one JSON request and one JSON reply, with optional descriptors."""
 
 from __future__ import annotations
 
@@ -16,10 +16,10 @@ SOCKET: Final = "network.socket"
 
 
 class LabSettings(Struct, frozen=True, kw_only=True):
-    """What a lab is made of: the argument of its process.
+    """The settings of an isolated network, passed as the argument of its process.
 
-    ``ports``: by member and by name, their numbers.
-    ``tied``: it ends when its standard input does, and removes its folder: nobody else knows of it.
+    ``ports`` holds port numbers by member and port name. If ``tied`` is true, the process exits and removes its directory when
+    its stdin closes, because no other process knows of it.
     """
 
     folder: str
@@ -31,44 +31,53 @@ class LabSettings(Struct, frozen=True, kw_only=True):
 
 
 class SwitchReady(Struct, frozen=True, kw_only=True, tag_field="said", tag="ready"):
-    """The switch's first line, when all is up. ``user``: it is in a user namespace of its own."""
+    """The first line that the network's process prints once it is up. ``user`` means that it has its own user namespace."""
 
     backend: Literal["userspace", "netem"]
     user: bool
 
 
 class Change(Struct, frozen=True, kw_only=True, tag_field="asked", tag="change"):
+    """A request to add or remove a network fault layer."""
+
     call: Shape | Unshape
 
 
 class LookRequest(Struct, frozen=True, kw_only=True, tag_field="asked", tag="look"):
-    """What is in force?"""
+    """A request for the active layers and their packet counts."""
 
 
 class OpenDoor(Struct, frozen=True, kw_only=True, tag_field="asked", tag="door"):
-    """A socket inside a member's namespace: it reaches the member without passing the switch, and others as the member does."""
+    """A request for a socket inside a member's namespace.
+
+    The socket reaches that member without passing the switch, and other members as that member does.
+    """
 
     member: str
     kind: Transport = "tcp"
 
 
 class Enter(Struct, frozen=True, kw_only=True, tag_field="asked", tag="enter"):
-    """A member's network namespace, and before it the user namespace where there is one."""
+    """A request for the descriptor of a member's network namespace, preceded by the user namespace if there is one."""
 
     member: str
 
 
 class Done(Struct, frozen=True, kw_only=True, tag_field="said", tag="done"):
+    """The reply to a request that succeeded."""
+
     pass
 
 
 class InForce(Struct, frozen=True, kw_only=True, tag_field="said", tag="in-force"):
-    """By member that sends and by layer, what happened to packets."""
+    """The packet counts of the active layers, by sending member and layer name."""
 
     layers: dict[str, dict[str, PacketCounts]]
 
 
 class SwitchRefused(Struct, frozen=True, kw_only=True, tag_field="said", tag="refused"):
+    """The reply to a request that failed, or the first line of a network that could not be created."""
+
     reason: str
     hint: str = ""
 
@@ -78,13 +87,13 @@ Reply = Done | InForce | SwitchRefused | SwitchReady
 
 
 def request_of(data: bytes) -> Request:
-    """Raises msgspec.MsgspecError, ValueError."""
+    """Decode a control request. Raises msgspec.MsgspecError or ValueError."""
     request: Request = decode(data, Request)  # type: ignore[arg-type]  # a union is a type to msgspec
     return request
 
 
 def members_of(request: Request) -> tuple[str, ...]:
-    """Whom a request is about."""
+    """Return the members that a request refers to."""
     match request:
         case Change(call=call):
             return (call.member, *(call.towards if isinstance(call, Shape) else ()))
@@ -95,6 +104,6 @@ def members_of(request: Request) -> tuple[str, ...]:
 
 
 def reply_of(data: bytes) -> Reply:
-    """Raises msgspec.MsgspecError, ValueError."""
+    """Decode a control reply. Raises msgspec.MsgspecError or ValueError."""
     reply: Reply = decode(data, Reply)  # type: ignore[arg-type]  # as above
     return reply

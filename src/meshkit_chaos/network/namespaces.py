@@ -1,7 +1,7 @@
-"""Network namespaces of a lab: one for each member, with an address and a TUN device that leads to the switch.
+"""Create a network namespace for each member, with an address and a TUN device that leads to the switch.
 
-Nothing has a name on the machine: a namespace lives as long as a process is in it or holds its descriptor, and its device as
-long as the switch does. So whatever ends the processes of a lab ends its network, and nothing is left to be removed.
+Nothing is named on the machine. A namespace exists while a process is in it or holds its descriptor, and its device while the
+switch runs. Ending an environment's processes therefore removes its network completely.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ MANY: Final = "224.0.0.0/4"
 
 @dataclass(frozen=True, slots=True)
 class MemberEnd:
-    """A member's end of the network: its namespace, and the switch's side of its device."""
+    """The descriptors of a member's network namespace and of the switch's side of its TUN device."""
 
     namespace: int
     wire: int
@@ -33,7 +33,7 @@ class MemberEnd:
 
 @contextmanager
 def inside(namespace: int, *, home: int) -> Iterator[None]:
-    """The calling thread is in a network namespace for a while; what is opened there stays there."""
+    """Run the block in a network namespace, then return the thread to ``home``. Sockets opened there stay there."""
     enter(namespace, CLONE_NEWNET)
     try:
         yield
@@ -42,11 +42,15 @@ def inside(namespace: int, *, home: int) -> Iterator[None]:
 
 
 def make_places(addresses: Mapping[str, str], *, mtu: int, home: int) -> dict[str, MemberEnd]:
-    """A namespace with a device and an address for each name. Raises OSError; what was made then ends with this process."""
+    """Create a namespace with a TUN device and an address for each member.
+
+    Raises OSError, in which case anything already created disappears with this process.
+    """
     return {name: _make_place(address, mtu=mtu, home=home) for name, address in addresses.items()}
 
 
 def _make_place(address: str, *, mtu: int, home: int) -> MemberEnd:
+    """Create one network namespace with a configured TUN device, and return the thread to the namespace ``home``."""
     leave_for_new(CLONE_NEWNET)
     try:
         namespace = os.open(OWN_NETWORK, os.O_RDONLY | os.O_CLOEXEC)
@@ -59,14 +63,14 @@ def _make_place(address: str, *, mtu: int, home: int) -> MemberEnd:
 
 
 def allow_low_ports() -> None:
-    """Let members of any user listen where name servers do. It is their own network; where it cannot be allowed, it is not."""
+    """Let any user in the current network namespace listen on ports below 1024, as name servers do. Errors are ignored."""
     with contextlib.suppress(OSError):
         _LOWEST_PORT.write_text("0", encoding="ascii")
 
 
 def _set_up(address: str, mtu: int) -> None:
-    """Loopback and the device are up, and the segment and multicast lead to the device. There is no way to anywhere else."""
-    from pyroute2 import IPRoute  # noqa: PLC0415  # an extra, which only a lab needs
+    """Bring up loopback and the TUN device, and route only the subnet and multicast to the device."""
+    from pyroute2 import IPRoute  # noqa: PLC0415  # an optional extra
     from pyroute2.netlink.exceptions import NetlinkError  # noqa: PLC0415  # as above
 
     try:

@@ -1,7 +1,4 @@
-"""What a network of members needs of the machine, and what to do where it is not there.
-
-``refuse_where_impossible`` finds out by making one, for a moment, exactly as an environment would.
-"""
+"""Check whether this machine can create an isolated network, by briefly creating one as an environment would."""
 
 from __future__ import annotations
 
@@ -22,12 +19,15 @@ _ENDS_WITHIN_S: Final = 5.0
 
 
 def refuse_where_impossible(network: Network) -> SwitchReady:
-    """Make a network with one place in it, and end it again. Raises CannotRun with the reason and a hint."""
+    """Create and remove an isolated network with one member. Raises CannotRun with the reason and a hint on failure."""
     return asyncio.run(_try(network))
 
 
 async def _try(network: Network) -> SwitchReady:
-    """The trial itself removes its folder as it ends, so that none is left where this process is killed meanwhile."""
+    """Start and stop a trial network. Raises CannotRun on failure.
+
+    The trial process removes its own directory, so that none is left if this process is killed meanwhile.
+    """
     folder = tempfile.mkdtemp(prefix="meshkit-chaos-trial-")
     try:
         process, ready = await Lab(Path(folder), _TRIAL).start(network, variables={}, tied=True)
@@ -40,7 +40,7 @@ async def _try(network: Network) -> SwitchReady:
 
 
 def _end(process: subprocess.Popen[bytes]) -> None:
-    """Close its standard input, with which it ends; kill one that does not."""
+    """Close the process's stdin, which makes it exit, and kill it if it does not."""
     assert process.stdin is not None
     process.stdin.close()
     try:

@@ -1,8 +1,8 @@
-"""Links shaped by the kernel: a bridge between the members' namespaces, and ``netem`` where packets leave it.
+"""Shape links in the kernel, with a bridge between the members' namespaces and ``netem`` on its outgoing ports.
 
-Takes the same levers as the switch does. On each receiver's port there is an ``htb`` whose classes, one a sender and class of
-packets, have a netem below them; unshaped packets pass it by. What a sender has in flight is not charged to its sockets, for it
-has left it already. Counts are those of the link: where several layers are on it, each has them all.
+This backend takes the same lever calls as the switch. Each receiver's port has an ``htb`` qdisc with one class per sender and
+packet class, and a netem below each. Unshaped packets bypass it. Packets in flight are not charged to the sender's sockets,
+because they have already left it. Counts are per link, so each of several layers on a link reports the link's total.
 """
 
 from __future__ import annotations
@@ -39,8 +39,8 @@ Link = tuple[str, str]
 
 @contextmanager
 def _errors() -> Iterator[Callable[[], Any]]:
-    """What opens a netlink socket in the namespace of the calling thread. What goes wrong with one is an OSError."""
-    from pyroute2 import IPRoute  # noqa: PLC0415  # an extra, which only a lab needs
+    """Yield the class that opens a netlink socket, and convert netlink errors in the block to OSError."""
+    from pyroute2 import IPRoute  # noqa: PLC0415  # an optional extra
     from pyroute2.netlink.exceptions import NetlinkError  # noqa: PLC0415  # as above
 
     try:
@@ -50,7 +50,10 @@ def _errors() -> Iterator[Callable[[], Any]]:
 
 
 def make_bridged_places(addresses: Mapping[str, str], *, mtu: int, home: int) -> dict[str, int]:
-    """Name → namespace, each with a device whose other end is a port of a bridge here. Raises OSError."""
+    """Create a network namespace for each member, joined to a bridge by a veth pair, and return their descriptors.
+
+    Raises OSError.
+    """
     with _netlink() as netlink:
         netlink.link("add", ifname=BRIDGE, kind="bridge")
         (bridge,) = netlink.link_lookup(ifname=BRIDGE)
@@ -69,11 +72,12 @@ def make_bridged_places(addresses: Mapping[str, str], *, mtu: int, home: int) ->
 
 
 def port(number: int) -> str:
-    """The name of a member's port on the bridge."""
+    """Return the name of the bridge port of the member with this index."""
     return f"port{number}"
 
 
 def _make_namespace(home: int) -> int:
+    """Create a network namespace and return its descriptor, leaving the thread in the namespace ``home``."""
     leave_for_new(CLONE_NEWNET)
     try:
         return os.open(OWN_NETWORK, os.O_RDONLY | os.O_CLOEXEC)
@@ -82,6 +86,7 @@ def _make_namespace(home: int) -> int:
 
 
 def _set_up(namespace: int, address: str, *, home: int) -> None:
+    """Bring up the interfaces in a member's namespace and assign its address, then return the thread to ``home``."""
     enter(namespace, CLONE_NEWNET)
     try:
         with _netlink() as netlink:
@@ -97,12 +102,12 @@ def _set_up(namespace: int, address: str, *, home: int) -> None:
 
 
 def has_netem() -> bool:
-    """Whether this kernel has it, found out on the loopback of the calling thread's namespace. Raises OSError."""
+    """Return whether the kernel supports netem, by trying it on the current namespace's loopback. Raises OSError."""
     with _netlink() as netlink:
         (loopback,) = netlink.link_lookup(ifname="lo")
         try:
             netlink.tc("add", "netem", loopback, 0x10000, delay=1)
-        except Exception:  # noqa: BLE001  # a kernel without it says so in several ways
+        except Exception:  # noqa: BLE001  # kernels without netem fail in several ways
             return False
         netlink.tc("del", index=loopback, handle=0x10000, parent=0xFFFFFFFF)
     return True
@@ -110,19 +115,21 @@ def has_netem() -> bool:
 
 @contextmanager
 def _netlink() -> Iterator[Any]:
-    """A netlink socket for a while."""
+    """Yield a netlink socket for the calling thread's namespace. Errors are raised as OSError."""
     with _errors() as open_netlink, open_netlink() as netlink:
         yield netlink
 
 
 @dataclass(frozen=True, slots=True)
 class _Layer:
+    """An active network fault and the monotonic time at which it expires."""
+
     call: Shape
     until: int
 
 
 class NetemShaper:
-    """A ``Shaper`` whose layers are settings of the kernel's. It ends them when their time is over."""
+    """A ``Shaper`` that applies network fault layers as kernel netem settings, and removes them when they expire."""
 
     def __init__(self, addresses: Mapping[str, str], clock: Clock) -> None:
         self._addresses = {name: packed(address) for name, address in addresses.items()}
@@ -134,7 +141,7 @@ class NetemShaper:
             self._ports = {name: self._netlink.link_lookup(ifname=port(number))[0] for number, name in enumerate(addresses)}
 
     def change(self, call: Shape | Unshape) -> None:
-        """Raises OSError, and ValueError for what netem is not asked for."""
+        """Add or remove a network fault layer. Raises OSError, or ValueError for a policy that netem cannot apply."""
         self.expire()
         key = call.member, call.layer
         there = self._layers.get(key)
@@ -155,16 +162,18 @@ class NetemShaper:
         self._apply(touched)
 
     def next_at(self) -> int | None:
+        """Return the monotonic time at which the next layer expires, or None if there are no layers."""
         return min((layer.until for layer in self._layers.values()), default=None)
 
     def expire(self) -> None:
-        """Lift what is over."""
+        """Remove the layers that have expired."""
         now = self._clock.monotonic_ns()
         over = [key for key, layer in self._layers.items() if layer.until <= now]
         links = {(key[0], receiver) for key in over for receiver in self._layers.pop(key).call.towards}
         self._apply(links)
 
     def _apply(self, links: set[Link]) -> None:
+        """Update the kernel's netem settings for these links to match the active layers."""
         if not links:
             return
         with _errors():
@@ -172,6 +181,7 @@ class NetemShaper:
                 self._set_link(link)
 
     def _set_link(self, link: Link) -> None:
+        """Replace the traffic classes and filters of one link with those that its active layers require."""
         sender, receiver = link
         netlink, index = self._netlink, self._ports[receiver]
         first = list(self._addresses).index(sender) * _PER_SENDER
@@ -187,7 +197,7 @@ class NetemShaper:
             self._set[link] = wanted
 
     def in_force(self) -> dict[str, dict[str, PacketCounts]]:
-        """As the kernel counts them, link by link, since the link was last set."""
+        """Return the packet counts of the active layers, as the kernel has counted since each link was last configured."""
         self.expire()
         out: dict[str, dict[str, PacketCounts]] = {}
         with _errors():
@@ -199,7 +209,7 @@ class NetemShaper:
         return out
 
     def _counted(self, link: Link) -> tuple[int, int]:
-        """Packets that passed and packets that were dropped."""
+        """Return how many packets the netem qdiscs of a link have passed and dropped."""
         first = list(self._addresses).index(link[0]) * _PER_SENDER
         handles = {_handle(first + _NUMBERS[name]) for name in self._set[link]}
         passed = dropped = 0
@@ -214,18 +224,22 @@ class NetemShaper:
 
 
 def _class_of(number: int) -> int:
+    """Return the id of the ``htb`` traffic class with this number."""
     return _ROOT + 0x10 + number
 
 
 def _handle(number: int) -> int:
+    """Return the handle of the netem qdisc below the traffic class with this number."""
     return (0x100 + number) << 16
 
 
 def _priority(number: int, which: int) -> int:
+    """Return the unique priority of one of the ``u32`` filters of the traffic class with this number."""
     return 1 + number * _FILTERS_A_CLASS + which
 
 
 def _add(netlink: Any, index: int, number: int, netem: Netem, filters: list[list[str]]) -> None:
+    """Add an ``htb`` class with its netem qdisc and ``u32`` filters to the interface ``index``."""
     rate, burst = (f"{netem.rate}bit", max(_LEAST_BURST, netem.rate // 8 // _TIMES_A_SECOND)) if netem.rate else _UNLIMITED
     netlink.tc("add-class", "htb", index, _class_of(number), parent=_ROOT, rate=rate, burst=burst)
     netlink.tc("add", "netem", index, _handle(number), parent=_class_of(number), **_parameters(netem))
@@ -243,13 +257,14 @@ def _add(netlink: Any, index: int, number: int, netem: Netem, filters: list[list
 
 
 def _remove(netlink: Any, index: int, number: int, *, filters: int) -> None:
+    """Remove an ``htb`` class and its filters from the interface ``index``."""
     for which in range(filters):
         netlink.tc("del-filter", index=index, parent=_ROOT, info=_priority(number, which) << 16 | socket.htons(_IPV4), handle=0)
     netlink.tc("del-class", index=index, handle=_class_of(number), parent=_ROOT)
 
 
 def _parameters(netem: Netem) -> dict[str, Any]:
-    """In the library's units: percent and microseconds. The rate is that of the class above."""
+    """Convert netem settings to pyroute2 arguments, in percent and microseconds. The parent class enforces the rate."""
     return {
         "limit": queue_of(netem),
         "delay": netem.delay_us,
@@ -262,7 +277,7 @@ def _parameters(netem: Netem) -> dict[str, Any]:
 
 
 def queue_of(netem: Netem) -> int:
-    """How many packets of usual size may be under way or wait: with a rate, for no longer than on the switch."""
+    """Return netem's queue limit in packets. With a rate limit, typical packets wait no longer than in the switch."""
     if not netem.rate:
         return _QUEUE
     seconds = LONGEST_QUEUE_NS / 1e9 + netem.delay_us / 1e6

@@ -1,8 +1,7 @@
-"""Link policies in the words of the kernel's ``netem``: which setting for which of a sender's packets. Pure.
+"""Translate the policies on a link into the kernel's ``netem`` settings and filters, by class of packets.
 
-Takes the policies in force on one link; gives settings by class of packets. Refuses what netem cannot do as it was asked for.
-Layers are not one after another here but one setting: delays and jitters add up, shares are combined as independent ones, and
-of rates the lowest counts.
+Layers are merged into one setting instead of being applied in sequence: delays and jitters add up, probabilities combine as
+independent events, and the lowest rate wins.
 """
 
 from __future__ import annotations
@@ -23,11 +22,11 @@ _CLASSES: Final[dict[PacketClass, frozenset[Packets]]] = {
     "tcp": frozenset({"all", "tcp"}),
     "rest": frozenset({"all"}),
 }
-"""Which policies are for which class. A packet is of the first class that it fits."""
+"""The packet selectors that apply to each class. A packet belongs to the first class that it matches."""
 
 
 class Netem(Struct, frozen=True, kw_only=True):
-    """Shares from 0 to 1, times in whole microseconds, a rate in bits per second (0: no limit)."""
+    """The settings of one netem qdisc: probabilities from 0 to 1, times in microseconds, and a rate in bit/s (0 for none)."""
 
     delay_us: int = 0
     jitter_us: int = 0
@@ -39,7 +38,10 @@ class Netem(Struct, frozen=True, kw_only=True):
 
 
 def settings(policies: Sequence[LinkPolicy]) -> dict[PacketClass, Netem]:
-    """For each class of packets that suffers anything. One class ``all`` where no policy tells packets apart."""
+    """Return the netem settings for each class of packets that the policies affect.
+
+    If no policy distinguishes between packets, there is a single class ``all``.
+    """
     if all(policy.only == "all" for policy in policies):
         return {"all": _combined(policies)} if policies else {}
     fitting = {name: [policy for policy in policies if policy.only in fits] for name, fits in _CLASSES.items()}
@@ -47,6 +49,7 @@ def settings(policies: Sequence[LinkPolicy]) -> dict[PacketClass, Netem]:
 
 
 def _combined(policies: Sequence[LinkPolicy]) -> Netem:
+    """Merge link policies into one netem setting."""
     rates = [policy.rate for policy in policies if policy.rate]
     return Netem(
         delay_us=round(sum(policy.delay.ns for policy in policies) / 1000),
@@ -60,14 +63,14 @@ def _combined(policies: Sequence[LinkPolicy]) -> Netem:
 
 
 def _either(shares: Sequence[float]) -> float:
-    """The share that at least one of independent ones hits."""
+    """Return the probability that at least one of several independent events occurs."""
     return 1 - math.prod(1 - share for share in shares)
 
 
 def keys(name: PacketClass, source: bytes) -> list[list[str]]:
-    """What a ``u32`` filter compares, one list a filter: the sender, and for a class its protocol and ports.
+    """Return the match keys of the ``u32`` filters for one sender and packet class, as one list per filter.
 
-    Ports stand where they are in packets without IP options.
+    Port offsets assume packets without IP options.
     """
     sender = f"0x{source.hex()}/0xffffffff+12"
     protocol = {"udp": "0x0011/0x00ff+8", "tcp": "0x0006/0x00ff+8"}.get(name.partition("-")[0])

@@ -1,6 +1,6 @@
-"""IPv4 packets as bytes: where they go, which of them a policy is for, and one with a flipped bit. Pure.
+"""Inspect and modify raw IPv4 packets: read the destination, match a policy's selector, and flip a bit.
 
-What is not IPv4, or too short to be, has no address and no protocol.
+Data that is not IPv4, or is too short, has no address and no protocol.
 """
 
 from __future__ import annotations
@@ -14,23 +14,22 @@ _UDP: Final = 17
 _DNS_PORT: Final = (53).to_bytes(2, "big")
 _SHORTEST: Final = 20
 Ends = tuple[bytes, bytes]
-"""A port of the sender and one of the receiver, as they stand in a packet."""
+"""A source port and a destination port, as they appear in a packet."""
 NO_PORTS: Final = b"", b""
 _FRAGMENT_OFFSET: Final = 0x1FFF
 
 
 def destination(packet: bytes) -> bytes:
-    """The address it goes to; empty where there is none."""
+    """Return the destination address of an IPv4 packet, or empty bytes if it has none."""
     return packet[16:20] if len(packet) >= _SHORTEST and packet[0] >> 4 == 4 else b""
 
 
 def goes_to_many(address: bytes) -> bool:
-    """Multicast, or everybody on a segment of ours."""
     return 224 <= address[0] <= 239 or address[3] == 255
 
 
 def applies(only: Packets, packet: bytes, ports: Ends = NO_PORTS) -> bool:
-    """Whether a policy for ``only`` these is for this packet. Of a fragmented datagram, ports are told by its first piece."""
+    """Return whether a packet matches a policy's selector. Only the first fragment of a datagram has ports."""
     if only == "all":
         return True
     if not destination(packet):
@@ -48,7 +47,7 @@ def applies(only: Packets, packet: bytes, ports: Ends = NO_PORTS) -> bool:
 
 
 def _ends(packet: bytes) -> Ends:
-    """The port that it is from, and the one that it is for; empty where it does not tell."""
+    """Return a packet's source and destination ports, or empty bytes for a later fragment."""
     if int.from_bytes(packet[6:8], "big") & _FRAGMENT_OFFSET:
         return NO_PORTS
     start = (packet[0] & 15) * 4
@@ -56,7 +55,7 @@ def _ends(packet: bytes) -> Ends:
 
 
 def with_flipped_bit(packet: bytes, number: int) -> bytes:
-    """The packet with one bit changed. Its checksums stay as they were, so the receiver can tell, as on a real link."""
+    """Return the packet with one bit flipped. Checksums are unchanged, so the receiver can detect it, as on a real link."""
     flipped = bytearray(packet)
     flipped[number // 8] ^= 1 << number % 8
     return bytes(flipped)

@@ -24,7 +24,7 @@ _RECEIVE_BUFFER: Final = 256 * 1024
 _DEFAULT_PORTS: Final = {"http": 80, "https": 443}
 _LAST_PORT: Final = 65535
 _SKIPPED_AFTER_UNUSUAL: Final = 20
-"""So many requests go straight to the general client, so that a target which always redirects is rarely asked twice."""
+"""This many requests go straight to the general client, so a target that always redirects is rarely queried twice."""
 
 
 class CompleteResponse(NamedTuple):
@@ -35,6 +35,8 @@ class CompleteResponse(NamedTuple):
 
 
 class _Target(NamedTuple):
+    """The host, port and TLS flag of a URL, with the prebuilt start of its GET request."""
+
     host: str
     port: int
     secure: bool
@@ -42,7 +44,10 @@ class _Target(NamedTuple):
 
 
 class RepeatedGet:
-    """Keeps one idle connection for each URL. ``connect`` opens a connection, for members that are not reached directly."""
+    """A minimal HTTP client for repeated GET requests, which keeps one idle connection per URL.
+
+    ``connect`` opens connections if members cannot be reached directly.
+    """
 
     def __init__(self, *, tls: ssl.SSLContext, connect: Connect | None) -> None:
         self._tls, self._connect = tls, connect or connections.connect
@@ -51,7 +56,10 @@ class RepeatedGet:
         self._buffer = memoryview(bytearray())
 
     async def get(self, url: str, *, headers: Mapping[str, str], largest: int) -> CompleteResponse | None:
-        """Raises httpx2.ConnectError, BrokenResponse and BodyTooLarge."""
+        """Fetch a URL whose body has at most ``largest`` bytes, or return None if the general client must handle it.
+
+        Raises httpx2.ConnectError, BrokenResponse or BodyTooLarge.
+        """
         target = _target(url)
         if target is None or self._skip.get(url):
             self._skip[url] = max(0, self._skip.get(url, 0) - 1)
@@ -95,9 +103,10 @@ class RepeatedGet:
 
 
 class _Connection(asyncio.BufferedProtocol):
-    """Parses bytes in the transport's callback: a page arrives in many pieces, and waking a task for each is the main cost.
+    """One kept-alive HTTP connection that parses response bytes directly in the transport's callback.
 
-    All connections share ``buffer``, which is emptied before the callback returns.
+    A page arrives in many pieces, and waking a task for each would be the main cost. All connections share ``buffer``, which is
+    consumed before the callback returns.
     """
 
     def __init__(self, writer: asyncio.StreamWriter, buffer: memoryview) -> None:
@@ -145,9 +154,10 @@ class _Connection(asyncio.BufferedProtocol):
     def connection_lost(self, exc: Exception | None) -> None:
         self._closed = True
         self._finish(BrokenResponse(f"the connection ended before the response was complete{f': {exc}' if exc else ''}"))
-        self._streams.connection_lost(None)  # whoever opened the connection may wait for its end
+        self._streams.connection_lost(None)  # the opener may be waiting for it to close
 
     def _finish(self, error: Exception | None) -> None:
+        """Complete the pending request, if there is one, successfully or with ``error``."""
         waiting, self._waiting = self._waiting, None
         if waiting is None or waiting[1].done():
             return
@@ -159,7 +169,7 @@ class _Connection(asyncio.BufferedProtocol):
 
 @lru_cache(maxsize=1024)
 def _target(url: str) -> _Target | None:
-    """None for a URL that needs the general client, if only to report what is wrong with it."""
+    """Parse a URL into a request target, or return None if it is invalid or needs the general client."""
     try:
         parsed = httpx2.URL(url)
     except httpx2.InvalidURL:

@@ -1,4 +1,4 @@
-"""An incremental parser for the ordinary HTTP/1.1 response to a GET: one head, then a body of known length or in chunks. Pure.
+"""An incremental parser for ordinary HTTP/1.1 responses to a GET: one head, then a fixed-length or chunked body.
 
 It accepts a strict subset of RFC 9112. A head outside that subset raises ``UnusualResponse``, so that a general client can take
 over. A body that breaks its framing raises ``BrokenResponse``.
@@ -31,7 +31,10 @@ class BodyTooLarge(Exception):
 
 
 class ResponseParser:
-    """Parses one response. ``headers`` has lower-case names. ``reusable``: the connection can carry another request."""
+    """An incremental parser for one HTTP response.
+
+    ``headers`` has lower-case names. ``reusable`` is true if the connection can carry another request.
+    """
 
     def __init__(self, *, largest: int) -> None:
         self.headers: dict[str, str] = {}
@@ -49,12 +52,13 @@ class ResponseParser:
         return b"".join(self._pieces)
 
     def feed(self, data: bytes) -> bool:
-        """Take the next bytes; return whether the response is complete."""
+        """Parse the next bytes, and return whether the response is complete."""
         self.started = True
         data, self._unread = self._unread + data, b""
         return self._step(data)
 
     def _head(self, data: bytes) -> bool:
+        """Parse the status line and headers, continue with the body, and return whether the response is complete."""
         end = _HEAD_END.search(data, 0, _LONGEST_HEAD)
         if end is None and len(data) < _LONGEST_HEAD and b"HTTP/".startswith(data[:5]):
             self._unread = data
@@ -80,13 +84,17 @@ class ResponseParser:
         return self._step(data[head.end() :])
 
     def _fixed_body(self, data: bytes) -> bool:
+        """Consume bytes of a body with a Content-Length, and return whether it is complete."""
         self._pieces.append(data[: self._left])
         self._left -= len(data)
-        self.reusable &= self._left >= 0  # what follows a response would be taken for the next one
+        self.reusable &= self._left >= 0  # extra bytes would be mistaken for the next response
         return self._left <= 0
 
     def _chunks(self, data: bytes) -> bool:
-        """Go's server sends a page in dozens of chunks, so this loop is kept short."""
+        """Consume chunks of a chunked body, and return whether the response is complete.
+
+        Go's server sends a page in dozens of chunks, so this loop is kept short.
+        """
         place, pieces, match, view = 0, self._pieces, _CHUNK_LINE.match, memoryview(data)
         while line := match(data, place):
             start, size = line.end(), int(line[1], 16)
@@ -108,6 +116,7 @@ class ResponseParser:
         return False
 
     def _rest_of_chunk(self, data: bytes) -> bool:
+        """Consume the remainder of a partly received chunk, and return whether the response is complete."""
         taken = min(self._left, len(data))
         self._pieces.append(data[:taken])
         self._left -= taken
@@ -121,7 +130,10 @@ class ResponseParser:
         return False
 
     def _trailers(self, data: bytes) -> bool:
-        """``data`` starts with the line end of the last chunk, so an empty line is always two line ends."""
+        """Skip the trailers after the last chunk, and return whether the response is complete.
+
+        ``data`` starts with the line end of the last chunk, so an empty line is always two line ends.
+        """
         _, end, rest = data.partition(_CRLF * 2)
         if not end and len(data) > _LONGEST_HEAD:
             raise BrokenResponse("the trailers do not end")

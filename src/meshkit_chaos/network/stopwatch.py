@@ -1,8 +1,8 @@
-"""A timeout that counts only the member's time, and tells the instrument's trouble from the member's.
+"""A request timeout that counts only the member's time, and separates the tool's own failures from the member's.
 
-A request to a member also waits for things that are not the member: this process when it is short of CPU, an address lookup,
-or a relay such as a port-forward. The stopwatch of a request pauses for all of them. Transports reach it through a context
-variable, so the rule is the same for every kind of environment.
+A request to a member also waits for other things: this process when it is short of CPU, a DNS lookup, or a relay such as a
+port-forward. The request's stopwatch pauses for all of them. Transports find it through a context variable, so the rule is the
+same for every kind of environment.
 """
 
 from __future__ import annotations
@@ -20,10 +20,10 @@ from weakref import WeakKeyDictionary
 from meshkit_chaos.slo import Duration
 
 Ping = Callable[[], Awaitable[object]]
-"""Returns once a relay has shown that it works, and raises where it does not."""
+"""A function that returns once a relay has shown that it works, and raises otherwise."""
 
 LONGEST_PAUSE_S: Final = 2.0
-"""A request is given up when its stopwatch has been paused for this long, or for its timeout if that is longer."""
+"""A request is abandoned once its stopwatch has been paused this long, or for its timeout if that is longer."""
 _STEPS: Final = 10
 _FIRST_STEP_S: Final = 0.005
 _JITTER_S: Final = 0.003
@@ -38,14 +38,15 @@ _relays: WeakKeyDictionary[asyncio.AbstractEventLoop, dict[str, _Relay]] = WeakK
 
 
 class Stopwatch:
-    """Calls ``expire`` when the member's time is up or the request is given up.
+    """A timer for one request that separates the member's response time from delays in the tool.
 
-    The timeout passes in steps, and a step that ends late shows a stall. With ``precise`` the first steps are short, so that a
-    stall is also noticed during a quick answer. All times are seconds:
+    It calls ``expire`` when the member's time is up or the request is abandoned. The timeout passes in steps, and a step that
+    ends late reveals a stall. With ``precise``, the first steps are short, so that a stall is also noticed during a quick
+    response. All times are in seconds:
 
     * ``counted`` certainly was the member's time;
-    * ``preparing`` certainly was not, because the request had not left yet;
-    * ``stalled`` and ``relayed`` may have been, while this process was stalled or waited for a relay's answer to a ping.
+    * ``preparing`` certainly was not, because the request had not been sent yet;
+    * ``stalled`` and ``relayed`` may have been: this process was stalled, or was waiting for a relay to answer a ping.
     """
 
     def __init__(self, timeout: Duration, expire: Callable[[], object], *, precise: bool = False) -> None:
@@ -62,7 +63,7 @@ class Stopwatch:
 
     @contextmanager
     def as_current(self) -> Iterator[None]:
-        """Make it the stopwatch of the requests and tasks that start in this block."""
+        """Make this the stopwatch of the requests and tasks that start in the block."""
         token = _current.set(self)
         try:
             yield
@@ -78,28 +79,28 @@ class Stopwatch:
 
     @property
     def elapsed(self) -> float:
-        """The longest that the member can have taken."""
+        """The most seconds that the member can have taken to respond."""
         return self.counted + self.stalled + self.relayed
 
     @property
     def delay(self) -> float:
-        """The longest that the instrument can have held the request up."""
+        """The most seconds by which the tool itself can have delayed the request."""
         return self.preparing + self.stalled + self.relayed
 
     def doubt(self, *, succeeded: bool) -> str:
-        """Why the result says nothing about the member, or an empty string."""
+        """Return why the request's result is no evidence about the member, or an empty string if it is evidence."""
         if self._trouble and not succeeded:
             return self._trouble
         uncertain = self.stalled + self.relayed
         if self.expired or not uncertain or self.elapsed < self._timeout:
             return ""
-        if not succeeded and self.counted >= _NEARLY_OVER * self._timeout:  # a check with a timeout of its own
+        if not succeeded and self.counted >= _NEARLY_OVER * self._timeout:  # a check with its own timeout
             return ""
         return f"{self.cause}, so it is unknown whether the member responded within {_rounded(self._timeout)}"
 
     @property
     def cause(self) -> str:
-        """The longest delay in the instrument, in words."""
+        """A description of the longest delay that the tool itself caused."""
         relay = self._relay[0] if self._relay is not None else ""
         seconds, what = max(
             (self.stalled, "the runner was stalled for"),
@@ -109,6 +110,7 @@ class Stopwatch:
         return f"{what} {_rounded(seconds)}"
 
     def _account(self) -> None:
+        """Attribute the time since the last update to the member, a stall, a relay or preparation."""
         self._timer.cancel()
         now = self._loop.time()
         passed, self._since = now - self._since, now
@@ -124,6 +126,7 @@ class Stopwatch:
             self.counted += passed
 
     def _next_step(self) -> asyncio.TimerHandle:
+        """Schedule the timer for the next step of the timeout."""
         if self._waiting_for:
             self._step = self._patience
         elif self._precise:
@@ -134,9 +137,11 @@ class Stopwatch:
 
     @property
     def _patience(self) -> float:
+        """The seconds of further delay in the tool after which the request is abandoned."""
         return max(self._timeout, LONGEST_PAUSE_S) - self.delay
 
     def _step_ended(self) -> None:
+        """Handle the end of a timer step: abandon the request, ping its relay, expire, or schedule the next step."""
         self._account()
         if self._patience < 1e-6:
             self._end(f"{self._waiting_for} did not respond in time" if self._waiting_for else self.cause)
@@ -152,7 +157,10 @@ class Stopwatch:
             self._timer = self._next_step()
 
     async def _ping(self, ping: Ping) -> None:
-        """A silent member and a hung relay look alike, so a slow request counts only once the relay has answered."""
+        """Ping the request's relay with the stopwatch paused, and abandon the request if the relay has failed.
+
+        A silent member and a hung relay are indistinguishable, so a slow request counts only once the relay has responded.
+        """
         _current.set(None)
         relay = _relays.setdefault(self._loop, {}).setdefault(self._waiting_for, _Relay())
         if problem := await relay.ping(ping):
@@ -164,7 +172,7 @@ class Stopwatch:
             self._timer = self._next_step()
 
     def _discount(self, *, until: float) -> None:
-        """A relay that hung may have held the request from the start, so the member's time begins when the hang ended."""
+        """Attribute the time before ``until`` to a hung relay, which may have held the request from the start."""
         doubtful = self.counted - max(0.0, self._loop.time() - until)
         if doubtful > 0:
             self.counted -= doubtful
@@ -172,12 +180,13 @@ class Stopwatch:
             self._pings_due = [self._timeout]
 
     def _end(self, trouble: str) -> None:
+        """Stop the stopwatch and call ``expire``. ``trouble`` describes a failure in the tool, or is empty."""
         self._trouble = self._trouble or trouble
         self.stop()
         self._expire()
 
     def wait_for(self, what: str) -> bool:
-        """Pause until ``resume``. False where it is paused already."""
+        """Pause the stopwatch while the request waits for ``what``, until ``resume``. Returns False if already paused."""
         if self._waiting_for:
             return False
         self._account()
@@ -192,31 +201,37 @@ class Stopwatch:
             self._timer = self._next_step()
 
     def note_trouble(self, reason: str) -> None:
+        """Record that the request fails for a reason that is not the member's."""
         self._trouble = reason
 
     def note_relay(self, name: str, ping: Ping) -> None:
+        """Record the relay that the request passes through, and how to ping it."""
         self._relay = (name, ping)
 
 
 class _Relay:
-    """Requests share one ping at a time, so that a slow relay does not get more work, and they share what the pings showed."""
+    """The ping history of one relay. Requests share one ping at a time, so that a slow relay gets no extra load."""
 
     def __init__(self) -> None:
         self._pinging: asyncio.Task[str] | None = None
         self._pinged: deque[tuple[float, float]] = deque(maxlen=_PINGS_KEPT)
 
     async def ping(self, ping: Ping) -> str:
-        """What is wrong with the relay, or an empty string."""
+        """Ping the relay, or join a ping in progress, and return what is wrong with it or an empty string."""
         if self._pinging is None:
             self._pinging = asyncio.create_task(self._once(ping))
         return await asyncio.shield(self._pinging)
 
     def last_hung(self, *, longer_than: float) -> float:
-        """When the last ping ended that took so many seconds longer than the quickest. A distant relay is always slow."""
+        """Return when the last ping ended that took over ``longer_than`` seconds more than the quickest, or -inf.
+
+        The comparison is relative because a distant relay is always slow.
+        """
         slow = min(ended - began for began, ended in self._pinged) + longer_than
         return max((ended for began, ended in self._pinged if ended - began > slow), default=-math.inf)
 
     async def _once(self, ping: Ping) -> str:
+        """Send one ping, record its timing, and return what is wrong with the relay or an empty string."""
         loop = asyncio.get_running_loop()
         began = loop.time()
         try:
@@ -224,7 +239,7 @@ class _Relay:
                 await ping()
         except TimeoutError:
             return "did not respond in time"
-        except Exception as error:  # noqa: BLE001  # whatever is wrong with the relay, it is not the member
+        except Exception as error:  # noqa: BLE001  # a relay failure is never the member's
             return f"failed: {error}"
         finally:
             self._pinging = None
@@ -233,7 +248,10 @@ class _Relay:
 
 
 class MemberTimeout:
-    """Like ``asyncio.timeout``, in the member's time. Inside a request that has a stopwatch already, that one decides."""
+    """A timeout like ``asyncio.timeout`` that counts only the member's time.
+
+    Inside a request that already has a stopwatch, that stopwatch applies instead.
+    """
 
     stopwatch: Stopwatch
 
@@ -261,7 +279,7 @@ class MemberTimeout:
 
 @contextmanager
 def instrument_time(what: str) -> Iterator[None]:
-    """Pause the current stopwatch while the request waits for ``what``, such as "the Docker Engine", before it leaves."""
+    """Pause the current stopwatch while an unsent request waits for ``what``, such as "the Docker Engine"."""
     stopwatch = _running()
     if stopwatch is None or not stopwatch.wait_for(what):
         yield
@@ -279,13 +297,16 @@ def instrument_failed(reason: str) -> None:
 
 
 def through_relay(name: str, ping: Ping) -> None:
-    """Record that the current request passes through a relay, which is pinged if the answer is slow."""
+    """Record that the current request passes through a relay, which is pinged if the response is slow."""
     if (stopwatch := _running()) is not None:
         stopwatch.note_relay(name, ping)
 
 
 def _running() -> Stopwatch | None:
-    """A background task that a request started keeps its stopwatch, long after that has stopped."""
+    """Return the current request's stopwatch if it is still running, or None.
+
+    A background task that a request started inherits its stopwatch, and may outlive it.
+    """
     stopwatch = _current.get()
     return stopwatch if stopwatch is not None and stopwatch.running else None
 

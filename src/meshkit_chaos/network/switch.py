@@ -1,6 +1,6 @@
-"""The switch: reads packets from the members' devices and writes them to those they are for, by way of the fabric.
+"""A userspace switch that forwards packets between the members' TUN devices, applying link faults.
 
-Takes the places of a lab; serves until its process is ended. One thread; control requests come first.
+It runs in one thread until its process is killed. Control requests take priority.
 """
 
 from __future__ import annotations
@@ -21,12 +21,12 @@ _LARGEST: Final = 65_536
 
 
 def drawing(name: str) -> Callable[[], float]:
-    """Chance that is the same for the same name, on every machine and in every version of Python."""
+    """Return a random source whose numbers depend only on ``name``, on every machine and Python version."""
     return random.Random(name).random  # noqa: S311  # repeatable on purpose
 
 
 class Switch:
-    """``wires``: each member's device. ``serve`` a control descriptor with ``on_control`` beside them."""
+    """A userspace switch between members. ``tun_fds`` holds the descriptor of each member's TUN device."""
 
     def __init__(
         self,
@@ -48,7 +48,7 @@ class Switch:
             self._poll.register(wire, select.EPOLLIN)
 
     def serve(self, control: int, on_control: Callable[[], None]) -> None:
-        """For ever."""
+        """Forward packets forever, and call ``on_control`` whenever the ``control`` descriptor is readable."""
         self._poll.register(control, select.EPOLLIN)
         while True:
             self._wait()
@@ -62,17 +62,18 @@ class Switch:
                     self._forward(wire)
 
     def _wait(self) -> None:
-        """Until something is there to be read or is due, to the microsecond: epoll itself counts in milliseconds."""
+        """Wait until a descriptor is readable or a packet is due. This uses ``select``, as epoll counts only milliseconds."""
         at = self.fabric.next_at()
         timeout = None if at is None else max(0, at - self._clock.monotonic_ns()) / 1e9
         select.select([self._poll], [], [], timeout)
 
     def _deliver_due(self) -> None:
+        """Deliver the delayed packets that are due."""
         for receiver, packet in self.fabric.due(self._clock.monotonic_ns()):
             self._write(self._wires[receiver], packet)
 
     def _see_routes(self) -> None:
-        """Find anew which links do nothing to packets: theirs take the short way."""
+        """Rebuild the fast-path routes for links without faults, if the set of shaped links has changed."""
         if self._seen == self.fabric.version:
             return
         self._seen = self.fabric.version
@@ -84,7 +85,7 @@ class Switch:
             }
 
     def _forward(self, wire: int) -> None:
-        """Most packets take the short way: it is as long as the cost of a packet allows."""
+        """Forward a batch of packets from one member's device. Packets on links without faults take a fast path."""
         routes, write, read = self._routes[wire], self._write, os.read
         try:
             for _ in range(_BATCH):
@@ -98,7 +99,7 @@ class Switch:
             return
 
     def _send(self, sender: str, packet: bytes) -> None:
-        """By way of the fabric, or to many, or to nobody."""
+        """Send a packet through the link faults to its receiver, or to all for multicast. Unknown addresses are dropped."""
         address = destination(packet)
         receiver = self._receivers.get(address)
         if receiver is not None:
@@ -111,7 +112,8 @@ class Switch:
                 self._write(self._wires[one], arrived)
 
     def _write(self, wire: int, packet: bytes) -> None:
+        """Write a packet to a member's TUN device, and drop it if the kernel rejects it."""
         try:
             os.write(wire, packet)
         except OSError:
-            return  # the receiver's kernel does not take it, as a card drops a frame that makes no sense
+            return  # dropped, as a network card drops a malformed frame

@@ -1,7 +1,7 @@
-"""What one layer does to the packets of one link: (packet, instant, draw) → when, and what, arrives. Pure.
+"""Apply one fault layer to the packets of one link: drop, delay, duplicate, reorder, corrupt or rate-limit them.
 
-Instants are monotonic ns, and only ever handed in. Chance is a function that gives numbers from 0 to 1: the same numbers, the
-same treatment.
+Times are monotonic ns and are passed in by the caller. Randomness comes from a function that returns numbers from 0 to 1, so
+the same numbers give the same result.
 """
 
 from __future__ import annotations
@@ -18,8 +18,8 @@ Draw = Callable[[], float]
 Arrival = tuple[int, bytes]
 
 LONGEST_QUEUE_NS: Final = 200 * 10**6
-"""A link with a rate drops what would wait for longer than this."""
-_LEAST_QUEUE: Final = 10  # packets: or a slow link could not hold two of them
+"""A rate-limited link drops packets that would wait longer than this."""
+_LEAST_QUEUE: Final = 10  # so that a slow link can still queue packets
 _PARETO_SHAPE: Final = 3.0
 _PARETO_MEAN: Final = 1.5
 _PARETO_DEVIATION: Final = math.sqrt(0.75)
@@ -27,7 +27,7 @@ _PARETO_DEVIATION: Final = math.sqrt(0.75)
 
 @dataclass(slots=True)
 class Tally:
-    """What happened to a layer's packets so far, over all its links."""
+    """Running counts of what happened to a layer's packets, over all its links."""
 
     seen: int = 0
     dropped: int = 0
@@ -49,15 +49,15 @@ class Tally:
 
 @dataclass(slots=True)
 class SharedRate:
-    """What a sender's links have in common under one layer with a rate: when it is free to send again."""
+    """The state of a rate limit that a sender's links share under one layer: the time at which it can send again."""
 
     free_at: int = 0
 
 
 class Treatment:
-    """One layer on one link. It remembers whether a burst of loss is on, and until when packets are on their way.
+    """One fault layer applied to one link. It tracks whether a loss burst is active, and when its last packet is due.
 
-    ``ports``: of the sender and of the receiver, where the policy is for the packets of a port.
+    ``ports`` are the sender's and the receiver's port if the policy applies to only one port.
     """
 
     def __init__(
@@ -75,10 +75,11 @@ class Treatment:
         self._enter_burst = self._loss * self._leave_burst / (1 - self._loss) if self._loss < 1 else 1.0
 
     def is_for(self, packet: bytes) -> bool:
+        """Return whether the policy applies to this packet."""
         return applies(self.policy.only, packet, self._ports)
 
     def treat(self, packet: bytes, at: int) -> list[Arrival]:
-        """What comes of a packet that gets here at an instant: nothing, itself, later, another, or two."""
+        """Apply the policy to a packet sent at the time ``at``, and return the resulting arrivals: none, one or two."""
         policy, tally = self.policy, self.tally
         if policy.only != "all" and not self.is_for(packet):
             return [(at, packet)]
@@ -94,13 +95,18 @@ class Treatment:
         return [arrival for arrival in arrivals if arrival is not None]
 
     def _is_lost(self) -> bool:
-        """Gilbert's model: while a burst is on everything is lost; bursts begin so often that the share comes out right."""
+        """Decide at random whether the next packet is lost.
+
+        Bursts follow the Gilbert model: every packet in a burst is lost, and bursts start often enough to give the policy's
+        loss rate.
+        """
         if self.policy.loss_burst == 1:
             return self._draw() < self._loss
         self._losing = self._draw() >= self._leave_burst if self._losing else self._draw() < self._enter_burst
         return self._losing
 
     def _carry(self, packet: bytes, at: int) -> Arrival | None:
+        """Apply corruption, rate limit, reordering and delay to a packet. Returns its arrival, or None if the queue is full."""
         policy, tally, waits = self.policy, self.tally, False
         if policy.corrupt.value and self._draw() < policy.corrupt.value:
             tally.corrupted += 1
@@ -115,7 +121,7 @@ class Treatment:
             at = self._outlet.free_at = max(free_at, at) + own_time
         if policy.delay.ns or policy.jitter.ns:
             if policy.reorder.value and self._draw() < policy.reorder.value:
-                tally.reordered += self.last_due > at  # with nobody on the way, nobody is overtaken
+                tally.reordered += self.last_due > at  # only counts if another packet is in flight
                 return at, packet
             waits = True
             at += self._delay()
@@ -126,18 +132,22 @@ class Treatment:
         return at, packet
 
     def _delay(self) -> int:
+        """Return a packet's delay in ns, including random jitter."""
         policy = self.policy
         if not policy.jitter.ns:
             return policy.delay.ns
         return max(0, policy.delay.ns + round(policy.jitter.ns * self._deviation()))
 
     def _deviation(self) -> float:
-        """From the mean, in units of the jitter: at most one of them, or one as the standard deviation."""
+        """Return a random deviation from the mean delay, in units of the policy's jitter.
+
+        A uniform deviation is at most 1 in size. The other distributions have a standard deviation of 1.
+        """
         drawn = self._draw()
         match self.policy.distribution:
             case "uniform":
                 return 2 * drawn - 1
-            case "normal":  # Box and Muller
+            case "normal":  # Box-Muller transform
                 return math.sqrt(-2 * math.log(1 - drawn)) * math.cos(2 * math.pi * self._draw())
             case "pareto":
                 return (math.pow(1 - drawn, -1 / _PARETO_SHAPE) - _PARETO_MEAN) / _PARETO_DEVIATION

@@ -1,4 +1,4 @@
-"""What will happen: a pure, deterministic plan from scenario, environment, capabilities and seed, or the reasons against it."""
+"""Deterministic planning of a run from a scenario, an environment and a seed, or the reasons why it cannot run."""
 
 from meshkit_chaos.plan.compiling import compile_steps, drawn_span, fault_steps, step_of
 from meshkit_chaos.plan.counting import counted_from

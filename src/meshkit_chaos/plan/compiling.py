@@ -1,7 +1,7 @@
-"""Steps → graph: what comes after what, with every repetition, ramp and draw of chance spelled out.
+"""Compilation of scenario steps into a dependency graph, with repetitions, ramps and random choices expanded.
 
-Takes steps as the scenario has them, the members, and the seed; gives nodes, each behind those it comes after. Nothing is
-decided while a run goes on that could be decided here. A node belongs to the step whose id is its own up to the first dot.
+Everything that can be decided before the run is decided here. Nodes are listed after their predecessors. A node's id, up to the
+first dot, is the id of its step.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ After = tuple[str, ...]
 
 
 def fault_steps(steps: Iterable[Step]) -> Iterable[FaultStep]:
-    """Every fault step, in the order in which they are written."""
+    """Yield every fault step, including nested ones, in file order."""
     for step in steps:
         match step:
             case FaultStep():
@@ -45,41 +45,48 @@ def fault_steps(steps: Iterable[Step]) -> Iterable[FaultStep]:
 
 
 def compile_steps(steps: tuple[Step, ...], *, members: tuple[str, ...] = (), seed: int = 0) -> tuple[Node, ...]:
-    """Turn nested steps into a graph. A fault with a hold becomes inject → hold → revert."""
+    """Compile nested steps into a graph of plan nodes. A fault with a hold becomes inject, hold and revert nodes."""
     compiling = _Compiling(members=members, seed=seed)
     compiling.sequence(steps, (), "")
     return tuple(compiling.nodes)
 
 
 def step_of(node: str) -> str:
-    """The id of the step that a node belongs to."""
+    """Return the id of the step that a plan node belongs to."""
     return node.partition(".")[0]
 
 
 def drawn_span(most: Duration, *, seed: int, node: str) -> Duration:
-    """A span up to ``most``, in whole milliseconds; the same for the same seed and node on every machine."""
+    """Return a random duration up to ``limit``, in whole milliseconds, that depends only on the seed and node."""
     number = int.from_bytes(hashlib.sha256(f"{seed}/{node}/jitter".encode()).digest()[:8], "big")
     return Duration(number * (most.ns // 10**6 + 1) // 2**64 * 10**6)
 
 
 def _both(first: After, second: After) -> After:
+    """Merge two tuples of node ids in order, without duplicates."""
     return tuple(dict.fromkeys((*first, *second)))
 
 
 @dataclass(slots=True, kw_only=True)
 class _Compiling:
-    """``mark``: which repetition it is (``.2``, inside of another one ``.2.1``); every id of a node holds it."""
+    """A builder of plan nodes from scenario steps.
+
+    Its methods take the ids of the preceding nodes as ``after``, and return the ids that the next step must follow. ``suffix``
+    identifies the repetition (``.2``, or ``.2.1`` if nested), and is part of every node id.
+    """
 
     members: tuple[str, ...]
     seed: int
     nodes: list[Node] = field(default_factory=list)
 
     def sequence(self, steps: tuple[Step, ...], after: After, mark: str) -> After:
+        """Add the nodes of steps that run in sequence, and return the ids of the last nodes."""
         for step in steps:
             after = self.step(step, after, mark)
         return after
 
     def step(self, step: Step, after: After, mark: str) -> After:
+        """Add the nodes of one step, and return the ids of its last nodes."""
         match step:
             case FaultStep():
                 return self._faults(step, after, mark)
@@ -97,6 +104,7 @@ class _Compiling:
                 return self._repeat(step, after, mark)
 
     def _repeat(self, step: RepeatStep, after: After, mark: str) -> After:
+        """Add the nodes of every repetition, including waits for the interval and jitter."""
         due: After = ()
         for number in range(1, step.times + 1):
             here = f"{mark}.{number}"
@@ -110,6 +118,7 @@ class _Compiling:
         return after
 
     def _faults(self, step: FaultStep, after: After, mark: str) -> After:
+        """Add the nodes of a fault step: its ``when`` condition, then one injection, or one per member in turn."""
         if step.when is not None:
             after = self._until(step.when, f"{step.id}{mark}.when", after)
         fault = CATALOGUE.get(step.fault)
@@ -126,7 +135,7 @@ class _Compiling:
         return after
 
     def _in_turn(self, step: FaultStep) -> tuple[str, ...]:
-        """Who is hit one after another is known before the run, in an order that is drawn too."""
+        """Return the members that a fault targets one at a time, chosen and ordered by the seed."""
         candidates = candidates_of(step.target, members=self.members, roles={})
         chosen = draw(candidates, count=wanted(step.target, len(candidates)), seed=self.seed, node=step.id)
         return tuple(
@@ -134,6 +143,7 @@ class _Compiling:
         )
 
     def _fault(self, step: FaultStep, fault: Fault | None, name: str, after: After) -> After:
+        """Add one injection with its ramp, hold and revert nodes, and return the ids of the last nodes."""
         self.nodes.append(InjectNode(id=name, after=after, step=step, deadline=_NONE))
         ramped = self._ramp(step, fault, name)
         last: After = ramped or (name,)
@@ -145,7 +155,7 @@ class _Compiling:
         return (f"{name}.revert",)
 
     def _ramp(self, step: FaultStep, fault: Fault | None, name: str) -> After:
-        """Each step of a ramp waits, then changes the parameter. Gives the last one; nothing where there is no ramp."""
+        """Add a wait node and an adjust node per ramp step. Return the last id, or nothing if there is no ramp."""
         ramp = step.ramp
         parameter = next((one for one in fault.parameters if ramp and one.name == ramp.parameter), None) if fault else None
         if ramp is None or fault is None or parameter is None:
@@ -162,7 +172,7 @@ class _Compiling:
         return last
 
     def _reverts(self, step: RevertStep, after: After, mark: str) -> After:
-        """Of this repetition, where it was injected in it; else all that was injected, newest first."""
+        """Add revert nodes, newest first, for the named step's injections in this repetition, or else for all of them."""
         every = [node.id for node in self.nodes if isinstance(node, InjectNode) and step_of(node.id) == step.revert]
         here = step.revert + mark
         own = [name for name in every if name == here or name.startswith(here + ".")] or every or [step.revert]
@@ -175,10 +185,12 @@ class _Compiling:
         return after
 
     def _hold(self, name: str, after: After, lasting: Duration) -> After:
+        """Add a node that waits for a fixed time, and return its id."""
         self.nodes.append(HoldNode(id=name, after=after, lasting=lasting))
         return (name,)
 
     def _until(self, step: UntilStep, name: str, after: After) -> After:
+        """Add a node that waits for an indicator, and return its id."""
         node = UntilNode(
             id=name, after=after, indicator=step.until, timeout=step.timeout, or_go_on=step.or_go_on, state=step.state
         )

@@ -1,7 +1,6 @@
-"""Which injections a ``converge`` objective answers for, so that none of a run is left to nobody.
+"""Assignment of a run's injections to the ``converge`` objectives that evaluate them, so that none is missed.
 
-Takes the objectives of a scenario and the injections that were made, in order; gives those that one objective counts from.
-Whoever decides how long to watch, and whoever judges, hears the same.
+The runner and the evaluator both use this, so they agree on how long each injection is observed.
 """
 
 from __future__ import annotations
@@ -13,9 +12,9 @@ from meshkit_chaos.slo import Objective
 
 
 def counted_from(objective: Objective, objectives: Sequence[Objective], injected: Sequence[str]) -> tuple[str, ...]:
-    """The injections that a ``converge`` objective judges: every one of its own step, and later ones that nobody else judges.
+    """Return the injections that a ``converge`` objective evaluates: those of its step, and later unclaimed ones.
 
-    One that no objective of the indicator names belongs to the objective that counts from the last step before it.
+    An injection that no objective on the indicator names belongs to the objective of the nearest earlier step.
     """
     others = [other for other in objectives if other.indicator == objective.indicator]
     named = {other.after for other in others if other.after is not None}
@@ -33,6 +32,7 @@ def counted_from(objective: Objective, objectives: Sequence[Objective], injected
 
 
 def _own_step(objective: Objective, injected: Sequence[str]) -> str | None:
+    """Return the step that an objective is measured from: its ``after``, or else the first injected step."""
     if objective.after is not None:
         return objective.after
     return step_of(injected[0]) if injected else None

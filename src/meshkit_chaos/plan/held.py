@@ -1,4 +1,4 @@
-"""Which injections are surely still held when another one comes, and how many members they have taken away. Pure."""
+"""Static analysis of which injections certainly overlap, and how many members they take out of service."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ from meshkit_chaos.scenario.model import FaultStep
 
 
 def surely_held(nodes: tuple[Node, ...]) -> dict[str, tuple[str, ...]]:
-    """For each injection those that stand before it and are not reverted before it or beside it, however branches run."""
-    before: dict[str, int] = {}  # as bits, by place: of each node, all that comes before it
+    """Map each injection to the earlier ones that are certainly still active then, however branches interleave."""
+    before: dict[str, int] = {}  # each node's ancestors, as a bit set by position
     place = {node.id: number for number, node in enumerate(nodes)}
     for node in nodes:
         before[node.id] = 0
@@ -34,9 +34,10 @@ def surely_held(nodes: tuple[Node, ...]) -> dict[str, tuple[str, ...]]:
 
 
 def members_held(injections: Iterable[InjectNode], members: tuple[str, ...]) -> int:
-    """How many members these surely take away together, one after the other. Whoever is named twice is one member.
+    """Return the fewest members that the injections, applied in order, take out of service together.
 
-    What may be laid over others takes nobody away. What is injected at all takes a member that no other fault has.
+    A member that is named twice counts once. A fault that can be stacked on others takes no member out. Any other injection
+    takes out a member that no other fault has.
     """
     known, least = frozenset[str](), 0
     for node in injections:
@@ -52,13 +53,13 @@ def members_held(injections: Iterable[InjectNode], members: tuple[str, ...]) -> 
 
 
 def surely_taken(node: InjectNode, members: tuple[str, ...]) -> frozenset[str]:
-    """Those that are taken away in any case."""
+    """Return the targets that an injection takes out of service, whatever the seed and roles are."""
     fault = CATALOGUE.get(node.step.fault)
     return surely_hit(node, members) if fault is not None and fault.silences else frozenset()
 
 
 def surely_hit(node: InjectNode, members: tuple[str, ...]) -> frozenset[str]:
-    """Whatever is drawn and whoever has a role: where all that fit are hit."""
+    """Return an injection's targets if they do not depend on the seed or on roles, or else an empty set."""
     target = node.step.target
     if target.role is not None or target.not_role is not None:
         return frozenset()
@@ -69,7 +70,7 @@ def surely_hit(node: InjectNode, members: tuple[str, ...]) -> frozenset[str]:
 
 
 def least_count(step: FaultStep, fault: Fault, members: int) -> int:
-    """How many members the step surely hits at once, as far as that is known before roles are. A dependency is none."""
+    """Return the fewest members that a step affects at once, before roles are known. A dependency counts as zero."""
     target = step.target
     if target.dependency is not None:
         return 0

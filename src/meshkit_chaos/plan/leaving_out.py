@@ -1,7 +1,6 @@
-"""A plan → the same without its faults: what a control run does, at the same instants. Pure.
+"""Derivation of a control run's plan: the same timing and phases as a run, but without its faults.
 
-The mesh is watched for as long, in the same phases. A wait for a condition that only a fault would bring about goes on when its
-time is over.
+A wait for a condition that only a fault would cause continues after its timeout.
 """
 
 from __future__ import annotations
@@ -13,15 +12,16 @@ from msgspec import structs
 from meshkit_chaos.plan.model import AdjustNode, HoldNode, InjectNode, LeftOutNode, Node, Plan, RevertNode, UntilNode
 from meshkit_chaos.slo import Duration
 
-_ROUNDS = 3  # as the run waits behind what it has to see
+_ROUNDS = 3  # the same margin that a real run waits after an observation
 
 
 def without_faults(plan: Plan) -> Plan:
-    """The plan of the control run that belongs to a run."""
+    """Return the plan of the control run for a plan, with its faults replaced by no-ops."""
     return structs.replace(plan, nodes=(*(_left_out(node, plan) for node in plan.nodes), *_undone_last(plan)))
 
 
 def _left_out(node: Node, plan: Plan) -> Node:
+    """Return a node's equivalent in a control run, which injects nothing and never aborts on a timeout."""
     match node:
         case InjectNode():
             return LeftOutNode(id=node.id, after=node.after, injection=node.id, fault=node.step.fault)
@@ -37,11 +37,12 @@ def _left_out(node: Node, plan: Plan) -> Node:
 
 
 def _fault(injection: str, plan: Plan) -> str:
+    """Return the name of the fault that an injection node injects, or an empty string if there is no such node."""
     return next((node.step.fault for node in plan.nodes if isinstance(node, InjectNode) and node.id == injection), "")
 
 
 def _undone_last(plan: Plan) -> Iterator[Node]:
-    """What the rollback would undo, newest first, once the objectives of the injections were watched."""
+    """Yield nodes that wait out the observation time, then mark where the rollback would revert each fault."""
     reverted = {node.injection for node in plan.nodes if isinstance(node, RevertNode)}
     held = [node.id for node in plan.nodes if isinstance(node, InjectNode) and node.id not in reverted]
     if not held:

@@ -1,6 +1,6 @@
-"""The frozen plan: a graph of nodes, each started when all that it comes after are done.
+"""The frozen plan of a run: a graph of nodes, each of which starts when all its predecessors are done.
 
-It holds all that a run and a judge need.
+A plan holds everything that is needed to execute and evaluate the run.
 """
 
 from __future__ import annotations
@@ -16,7 +16,10 @@ from meshkit_chaos.slo import Duration
 
 
 class InjectNode(Struct, frozen=True, kw_only=True, tag_field="node", tag="inject"):
-    """Resolve the target, then inject. ``deadline``: after the intent, when the watchdog undoes it whatever happens."""
+    """A plan node that resolves a fault's target and injects the fault.
+
+    ``deadline`` is the time, from the recorded intent, after which the watchdog reverts the fault unconditionally.
+    """
 
     id: str
     after: tuple[str, ...]
@@ -25,7 +28,7 @@ class InjectNode(Struct, frozen=True, kw_only=True, tag_field="node", tag="injec
 
 
 class HoldNode(Struct, frozen=True, kw_only=True, tag_field="node", tag="hold"):
-    """Wait a while (a step's hold, or a wait step)."""
+    """A plan node that waits for a fixed time: a fault's hold, or a wait step."""
 
     id: str
     after: tuple[str, ...]
@@ -33,7 +36,7 @@ class HoldNode(Struct, frozen=True, kw_only=True, tag_field="node", tag="hold"):
 
 
 class AdjustNode(Struct, frozen=True, kw_only=True, tag_field="node", tag="adjust"):
-    """Change the injection of the node ``injection`` while it is held: the same members, other parameters, the same undo."""
+    """A plan node that changes the parameters of an active ``injection``. Its targets and undo stay the same."""
 
     id: str
     after: tuple[str, ...]
@@ -42,7 +45,7 @@ class AdjustNode(Struct, frozen=True, kw_only=True, tag_field="node", tag="adjus
 
 
 class UntilNode(Struct, frozen=True, kw_only=True, tag_field="node", tag="until"):
-    """Wait until an indicator is good, or bad."""
+    """A plan node that waits until an indicator is good, or bad."""
 
     id: str
     after: tuple[str, ...]
@@ -53,7 +56,7 @@ class UntilNode(Struct, frozen=True, kw_only=True, tag_field="node", tag="until"
 
 
 class RevertNode(Struct, frozen=True, kw_only=True, tag_field="node", tag="revert"):
-    """Undo the injection of the node ``injection``."""
+    """A plan node that reverts the fault that the node ``injection`` injected."""
 
     id: str
     after: tuple[str, ...]
@@ -61,7 +64,7 @@ class RevertNode(Struct, frozen=True, kw_only=True, tag_field="node", tag="rever
 
 
 class LeftOutNode(Struct, frozen=True, kw_only=True, tag_field="node", tag="left-out"):
-    """Where the injection of a fault would be in a run without its faults, or its ``undo``: nothing is done."""
+    """A no-op plan node that marks where a control run omits an injection or, with ``undo``, its revert."""
 
     id: str
     after: tuple[str, ...]
@@ -74,10 +77,10 @@ Node = InjectNode | HoldNode | UntilNode | RevertNode | AdjustNode | LeftOutNode
 
 
 class Capabilities(Struct, frozen=True, kw_only=True):
-    """What an environment can do, said before planning: its members and the levers it has for each of them.
+    """What an environment offers to the planner: its members, roles and supported actions.
 
-    ``tells_identity``: whether it can be seen that a member was replaced by another process. ``conditions``: what members can
-    be put under; they stand apart, since versions that do not know them read the rest.
+    ``tells_identity`` is whether a replaced member process can be detected. ``conditions`` are listed apart from ``levers``, so
+    that older versions that do not know them can still read the rest.
     """
 
     members: tuple[str, ...]
@@ -88,16 +91,18 @@ class Capabilities(Struct, frozen=True, kw_only=True):
 
     @property
     def all_levers(self) -> frozenset[LeverName]:
-        """Those of conditions too, and what lifts them."""
+        """All supported actions, including the conditions and the ``lift`` action that removes them."""
         return frozenset((*self.levers, *self.conditions, *(("lift",) if self.conditions else ())))
 
 
 class Plan(Struct, frozen=True, kw_only=True):
-    """``sample_lag``: how long after an instant its round may become known; 0 where the members are scraped by us.
+    """The complete, frozen plan of one run.
 
-    ``limit``: the whole run's deadline, counted from the start of deployment; the watchdog keeps it. ``moment``: how long after
-    the baseline the steps begin, while the steady state is still watched; it lies within the scenario's ``spread``.
-    ``aimed``: it was chosen by somebody, not drawn.
+    * ``sample_lag``: how late a sample may become known. It is zero if this tool scrapes the members.
+    * ``limit``: the deadline of the whole run, from the start of deployment, which the watchdog enforces.
+    * ``moment``: the injection offset, a delay after the baseline within the scenario's ``spread``. The steady state is still
+      checked during it.
+    * ``aimed``: whether the offset was chosen explicitly instead of by the seed.
     """
 
     schema: int = 1
@@ -115,20 +120,20 @@ class Plan(Struct, frozen=True, kw_only=True):
 
     @property
     def quiet(self) -> bool:
-        """Whether nothing is done to the mesh: it is only watched."""
+        """Whether the plan injects no fault, so that the system is only observed."""
         return not any(isinstance(node, InjectNode) for node in self.nodes)
 
     @property
     def control(self) -> bool:
-        """Whether it is the plan of a control run: its faults were left out."""
+        """Whether this is the plan of a control run, whose faults were omitted."""
         return any(isinstance(node, LeftOutNode) for node in self.nodes)
 
     @property
     def window(self) -> Duration:
-        """Where the moment lies in; none where no fault strikes, or where one was chosen that lies behind it."""
+        """The window that contains the injection offset. Zero without faults, or if a chosen offset is beyond it."""
         return Duration(0) if self.quiet or self.moment >= self.scenario.spread else self.scenario.spread
 
     @property
     def steady_for(self) -> Duration:
-        """How long the steady state must hold before the first step: for the baseline, and then until the moment has come."""
+        """How long the steady state must hold before the first step: the baseline plus the injection offset."""
         return self.scenario.steady_state.lasting + self.moment

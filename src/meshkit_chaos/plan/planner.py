@@ -1,4 +1,4 @@
-"""Scenario + environment + seed → Plan, or every reason why it cannot run there. Pure and deterministic."""
+"""Deterministic creation of a run's plan, including its deadlines, from a scenario, an environment and a seed."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ from meshkit_chaos.scenario.kinds.table import kind_of
 from meshkit_chaos.scenario.model import MembersPrerequisite, Scenario
 from meshkit_chaos.slo import Duration
 
-_LEVER_TIME: Final = Duration(5 * 10**9)  # how long pulling the levers of one step may take before it counts as hung
+_LEVER_TIME: Final = Duration(5 * 10**9)  # the actions of one step count as hung after this
 _ROUND: Final = Duration(200 * 10**6)
 STEADY_WITHIN: Final = Duration(10 * 10**9)
-"""How long a mesh that has just come up may take to reach its steady state, before the baseline begins."""
+"""How long a newly deployed system may take to reach its steady state, before the baseline begins."""
 
 
 def capabilities_of(environment: EnvironmentDescription) -> Capabilities:
-    """What an environment can do, as its kind says from the document alone."""
+    """Return an environment's members, roles and supported actions, as determined from its file alone."""
     kind = kind_of(environment)
     return Capabilities(
         members=tuple(member.name for member in environment.members),
@@ -41,9 +41,9 @@ def make_plan(
     seed: int,
     moment: Duration | None = None,
 ) -> Plan:
-    """It strikes at the moment that the seed draws from the scenario's window, or at a given one.
+    """Build the plan of one run. The injection offset is ``moment``, or is else chosen by the seed.
 
-    Raises CannotRun with all reasons at once.
+    Raises CannotRun with all reasons if the scenario cannot run in the environment.
     """
     reasons = refusals(scenario, environment, capabilities, seed=seed)
     if reasons:
@@ -71,7 +71,7 @@ def make_plan(
 
 
 def _longest(scenario: Scenario, environment: EnvironmentDescription, *, injections: int) -> Duration:
-    """How long a run within all its own times may take: a longer one hangs. Each revert may take the time of the rollback."""
+    """Return how long a run may take before it counts as hung. Each revert may take the whole rollback timeout."""
     lag = sample_lag(environment)
     slowness = _slowness(environment)
     waits = [one.within + lag + slowness for one in scenario.prerequisites if not isinstance(one, MembersPrerequisite)]
@@ -81,20 +81,20 @@ def _longest(scenario: Scenario, environment: EnvironmentDescription, *, injecti
 
 
 def _slowness(environment: EnvironmentDescription) -> Duration:
-    """How long a server that answers slowly is waited for, whenever somebody asks what it saw."""
+    """Return the extra time to wait for each query to a slow external metrics server, or zero without one."""
     external = environment.metrics.external if environment.metrics is not None else None
     return external.patience if external is not None else Duration(0)
 
 
 def _start_time(environment: EnvironmentDescription) -> Duration:
-    """How long stopping and (re)starting members may take, and what its commands or the others' consent may."""
+    """Return how long stopping and starting members may take, including remote commands and membership changes."""
     by_commands = environment.lever_timeout * 3 * len(environment.members) if kind_of(environment).remote else Duration(0)
     agreed = environment.membership.within if environment.membership else Duration(0)
     return environment.slowest_act + _LEVER_TIME + by_commands + agreed
 
 
 def with_deadlines(nodes: tuple[Node, ...], scenario: Scenario, environment: EnvironmentDescription) -> tuple[Node, ...]:
-    """Give each injection its deadline: when its revert must have come, were every step as slow as allowed."""
+    """Return the nodes with each injection's deadline set to the latest time of its revert in the worst case."""
     starts, ends = _worst_case(nodes, environment)
     reverted_by = {node.injection: ends[node.id] for node in nodes if isinstance(node, RevertNode)}
     observation = max((objective.observed_for for objective in scenario.objectives), default=Duration(0))
@@ -113,10 +113,11 @@ def with_deadlines(nodes: tuple[Node, ...], scenario: Scenario, environment: Env
 
 
 def _worst_case(nodes: tuple[Node, ...], environment: EnvironmentDescription) -> tuple[dict[str, int], dict[str, int]]:
+    """Return the start and end time (ns) of each node if every node takes as long as it may."""
     acting = _start_time(environment).ns
     starts: dict[str, int] = {}
     ends: dict[str, int] = {}
-    for node in nodes:  # nodes come after what they depend on
+    for node in nodes:  # nodes are in dependency order
         starts[node.id] = max((ends[name] for name in node.after), default=0)
         match node:
             case HoldNode():

@@ -1,7 +1,6 @@
-"""Why a scenario cannot run in an environment: every reason at once, each with the step that it is about. Pure.
+"""Checks of whether a scenario can run in an environment, which return every reason why it cannot.
 
-Takes what the documents say, and what the environment can do. ``make_plan`` refuses with these reasons; ``lint`` tells them at
-their places, before anybody runs anything.
+``make_plan`` rejects a scenario with these reasons, and ``lint`` reports them at their steps before anything runs.
 """
 
 from __future__ import annotations
@@ -26,7 +25,7 @@ from meshkit_chaos.slo import Duration
 def refusals(
     scenario: Scenario, environment: EnvironmentDescription, capabilities: Capabilities, *, seed: int = 0
 ) -> tuple[PlanRefusal, ...]:
-    """Every reason against the run; none where it can be planned."""
+    """Return every reason why a scenario cannot run in an environment, or an empty tuple if it can."""
     limit = blast_limit(scenario.blast_radius, len(capabilities.members))
     found = [
         *_of_steps(scenario, environment, capabilities, limit),
@@ -40,7 +39,7 @@ def refusals(
 
 
 def sample_lag(environment: EnvironmentDescription) -> Duration:
-    """How late the samples of others who scrape may come."""
+    """Return how late samples from an external metrics server may arrive, or zero without one."""
     external = environment.metrics.external if environment.metrics is not None else None
     return external.sample_lag if external is not None else Duration(0)
 
@@ -48,6 +47,7 @@ def sample_lag(environment: EnvironmentDescription) -> Duration:
 def _of_steps(
     scenario: Scenario, environment: EnvironmentDescription, capabilities: Capabilities, limit: int
 ) -> Iterable[PlanRefusal]:
+    """Yield the reasons why individual fault steps cannot run. ``max_members`` is the blast radius."""
     for step in fault_steps(scenario.steps):
         fault = CATALOGUE.get(step.fault)
         if fault is None:
@@ -83,6 +83,7 @@ def _of_steps(
 
 
 def _of_target(step: FaultStep, environment: EnvironmentDescription, capabilities: Capabilities) -> Iterable[PlanRefusal]:
+    """Yield a rejection for an unsupported target, and for each role, dependency or member that does not exist."""
     if reason := kind_of(environment).cannot_target(environment, step):
         yield PlanRefusal(step=step.id, key="target", reason=reason)
     for role in (step.target.role, step.target.not_role):
@@ -101,13 +102,14 @@ def _of_target(step: FaultStep, environment: EnvironmentDescription, capabilitie
 
 
 def _of_metrics(scenario: Scenario, environment: EnvironmentDescription) -> Iterable[PlanRefusal]:
+    """Yield a rejection if the scenario queries metrics, but the environment has no metrics source."""
     if environment.metrics is None and any(indicator.source == "scrape" for indicator in scenario.indicators):
         reason = "the scenario's indicators query metrics, but the environment has no metrics URL"
         yield PlanRefusal(reason=reason, hint=f"add `metrics: {{url: …}}` to {environment.path}")
 
 
 def _of_parameters(step: FaultStep, fault: Fault, environment: EnvironmentDescription) -> Iterable[PlanRefusal]:
-    """Names that nobody has there: of members, clients, dependencies and roles, and of ports."""
+    """Yield rejections for fault parameters that do not fit the environment, such as unknown members or ports."""
     members = tuple(member.name for member in environment.members)
     known = {*members, *environment.lasting_clients, *environment.services, *environment.roles}
     for name in named_by(fault, step.parameters):
@@ -128,7 +130,7 @@ def _of_parameters(step: FaultStep, fault: Fault, environment: EnvironmentDescri
 
 
 def _of_levers(step: FaultStep, fault: Fault, environment: EnvironmentDescription) -> Iterable[PlanRefusal]:
-    """The operator's own levers: one that is held must have an undo, and one that has an undo must be held."""
+    """Yield a rejection if a custom action is unknown, is held but has no undo, or has an undo that would never run."""
     for name in (
         str(step.parameters[one.name]) for one in fault.parameters if one.type == "lever" and one.name in step.parameters
     ):
@@ -148,7 +150,10 @@ def _of_levers(step: FaultStep, fault: Fault, environment: EnvironmentDescriptio
 
 
 def _aimless(step: FaultStep, fault: Fault, environment: EnvironmentDescription, members: tuple[str, ...]) -> str:
-    """Why the fault cannot be aimed so, as it would say when it is injected. That depends on how many are hit, not on whom."""
+    """Build a fault's actions for stand-in targets, and return why that fails, or an empty string if it works.
+
+    The result depends on the number of targets, not on which members they are.
+    """
     apart = set_apart(step)
     candidates = candidates_of(step.target, members=members, roles={}) if step.target.role is None else members
     candidates = tuple(member for member in candidates if member not in apart)
@@ -176,13 +181,13 @@ def _aimless(step: FaultStep, fault: Fault, environment: EnvironmentDescription,
 def _in_place_of_roles(
     step: FaultStep, fault: Fault, free: list[str], environment: EnvironmentDescription
 ) -> dict[str, frozenset[str]]:
-    """Nobody knows yet who has a role that the parameters name: somebody who is not hit, and another one for each."""
+    """Assign a different untargeted member to each role that the parameters name, since real holders are unknown."""
     named = [name for name in named_by(fault, step.parameters) if name in environment.roles]
     return {role: frozenset(free[-1 - place :][:1]) for place, role in enumerate(named) if role != step.target.role}
 
 
 def _broken_graph(nodes: tuple[Node, ...], capabilities: Capabilities, limit: int) -> Iterable[PlanRefusal]:
-    """Reverts of what is not held, and more members surely held at once than may be."""
+    """Yield rejections for reverts without an injection, and for overlaps that conflict or exceed the blast radius."""
     for node in nodes:
         if isinstance(node, RevertNode) and not _stands_before(node, nodes):
             reason = f"the step reverts {node.injection!r}, which has not been injected at that point"
@@ -202,7 +207,7 @@ def _broken_graph(nodes: tuple[Node, ...], capabilities: Capabilities, limit: in
 
 
 def _gone_already(node: InjectNode, held: list[InjectNode], members: tuple[str, ...]) -> PlanRefusal | None:
-    """Too few are left to hit: those who fit were taken away before, and were not given back."""
+    """Return a rejection if active faults have taken out so many candidates that too few remain to target."""
     fault, target = CATALOGUE.get(node.step.fault), node.step.target
     by = {member: one.step for one in held for member in surely_taken(one, members)}
     fitting = (target.dependency,) if target.dependency is not None else target.names or members
@@ -220,7 +225,7 @@ def _gone_already(node: InjectNode, held: list[InjectNode], members: tuple[str, 
 
 
 def _shown_already(node: InjectNode, held: list[InjectNode], members: tuple[str, ...]) -> PlanRefusal | None:
-    """A member has one certificate: a second fault would take away what the first one gave it."""
+    """Return a rejection if an active fault has already replaced a target's certificate, since a member has only one."""
     fault = CATALOGUE.get(node.step.fault)
     for one in held if fault is not None and not fault.silences else ():
         both = surely_hit(one, members) & surely_hit(node, members)
@@ -232,10 +237,12 @@ def _shown_already(node: InjectNode, held: list[InjectNode], members: tuple[str,
 
 
 def _stands_before(revert: RevertNode, nodes: tuple[Node, ...]) -> bool:
+    """Return whether the injection that a revert node names comes earlier in ``nodes``."""
     before = nodes[: nodes.index(revert)]
     return any(isinstance(node, InjectNode) and node.id == revert.injection for node in before)
 
 
 def _near(name: str, known: Iterable[str]) -> str:
+    """Return a "(did you mean …?)" suffix with the closest known name, or an empty string."""
     found = difflib.get_close_matches(name, sorted(known), n=1)
     return f" (did you mean {found[0]!r}?)" if found else ""

@@ -1,4 +1,4 @@
-"""Why a fault cannot hit a dependency of the mesh: what only members have, or what this one does not. Pure."""
+"""Checks of whether a fault can target a dependency."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _OTHERS = "target members instead, or choose another fault"
 
 
 def refusals_of_service(step: FaultStep, fault: Fault, environment: EnvironmentDescription) -> Iterator[PlanRefusal]:
-    """Nothing where the step hits members, or a dependency that is not there."""
+    """Yield the reasons why a fault cannot target the step's dependency. Members and unknown names give none."""
     hit = next((one for one in environment.dependencies if one.name == step.target.dependency), None)
     if hit is None:
         return

@@ -1,7 +1,7 @@
-"""When in its window a run strikes, by the seed alone: seeds that follow one another cover the window evenly.
+"""The choice of a run's injection offset from its seed, so that consecutive seeds cover the window evenly.
 
-Takes the window and the seed; gives the moment. The golden ratio's multiples, without their whole parts, leave no gap much
-longer than an even share of the window, after any number of them and from any seed on. Draws of chance leave far longer ones.
+It uses the fractional parts of multiples of the golden ratio. For any number of consecutive seeds, these leave no gap much
+longer than an even share of the window, whereas random choices leave far longer gaps.
 
 Source: S. Świerczkowski, *On successive settings of an arc on the circumference of a circle*, Fundamenta Mathematicae 46
 (1958).
@@ -13,23 +13,23 @@ from typing import Final
 
 from meshkit_chaos.slo import Duration
 
-_GOLDEN: Final = 0x9E3779B97F4A7C15  # (√5 - 1) / 2 of 2^64
+_GOLDEN: Final = 0x9E3779B97F4A7C15  # (√5 - 1) / 2, scaled by 2^64
 _MILLISECOND: Final = 10**6
 
 
 NIGHTS_APART: Final = 159
-"""How far apart the seeds of two nights are. The repeats of a night use the seeds that follow its own.
+"""The distance between the first seeds of consecutive nightly runs. Repeats use the seeds in between.
 
-Chosen by trying: whatever the number of repeats, those of all nights together cover the window nearly as evenly as seeds in a
-row do. Most numbers do not: with 100, the sixth night strikes next to the first.
+The value was found by experiment: for any number of repeats, all nightly runs together cover the window nearly as evenly as
+consecutive seeds do. Most values do not. With 100, the sixth night injects next to the first.
 """
 
 
 def seed_of_night(number: int) -> int:
-    """The first seed of the so-manieth night."""
+    """Return the first seed of the nightly run with the given number."""
     return number * NIGHTS_APART
 
 
 def drawn_moment(spread: Duration, *, seed: int) -> Duration:
-    """An instant of the window from 0 to ``spread``, its end left out, in whole milliseconds."""
+    """Return the seed's injection offset, from 0 up to but excluding ``spread``, in whole milliseconds."""
     return Duration(seed * _GOLDEN % 2**64 * spread.ns // 2**64 // _MILLISECOND * _MILLISECOND)

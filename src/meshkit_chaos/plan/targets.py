@@ -1,4 +1,4 @@
-"""Which members a fault hits: candidates by name and role, then a draw that the seed decides."""
+"""Selection of the members that a fault targets: candidates by name and role, then a seeded random choice."""
 
 from __future__ import annotations
 
@@ -12,9 +12,9 @@ from meshkit_chaos.scenario.model import BlastRadius, FaultStep, Target
 
 
 def candidates_of(target: Target, *, members: tuple[str, ...], roles: dict[str, frozenset[str]]) -> tuple[str, ...]:
-    """The members that fit, in their declared order. Names match exactly; a role that nobody has gives none.
+    """Return the members that match a target's names and roles, in their declared order.
 
-    A dependency is none of them, and fits alone where it is the target.
+    Names match exactly, and a role without a holder matches nothing. If the target is a dependency, that is the only candidate.
     """
     if target.dependency is not None:
         return (target.dependency,)
@@ -28,22 +28,22 @@ def candidates_of(target: Target, *, members: tuple[str, ...], roles: dict[str, 
 
 
 def set_apart(step: FaultStep) -> tuple[str, ...]:
-    """What the parameters name as the other side, as a bridge and the like: who is drawn is none of them.
+    """Return the names that a fault's parameters use, such as peers or a bridge, which cannot be chosen as targets.
 
-    None where the target says itself who is hit.
+    The result is empty if the target lists its members by name.
     """
     fault = CATALOGUE.get(step.fault)
     return () if fault is None or step.target.names else named_by(fault, step.parameters)
 
 
 def named_by(fault: Fault, parameters: Mapping[str, ParameterValue]) -> tuple[str, ...]:
-    """Every member, client and role that a fault's parameters name."""
+    """Return every member, client and role that a fault's parameters name."""
     given = (parameters[one.name] for one in fault.parameters if one.type == "names" and one.name in parameters)
     return tuple(dict.fromkeys(name for text in given for name in names_in(str(text))))
 
 
 def wanted(target: Target, candidates: int) -> int:
-    """How many of so many candidates; a share is rounded up."""
+    """Return how many members a target selects out of ``candidates``. A share is rounded up."""
     if target.count is not None:
         return target.count
     if target.share is not None:
@@ -52,9 +52,10 @@ def wanted(target: Target, candidates: int) -> int:
 
 
 def draw(candidates: tuple[str, ...], *, count: int, seed: int, node: str) -> tuple[str, ...]:
-    """Choose ``count`` of the candidates: the same for the same seed and node, on every machine and Python version."""
+    """Choose ``count`` candidates at random. The result depends only on the seed and node, on any machine or Python."""
 
     def rank(member: str) -> bytes:
+        """Return a member's pseudo-random sort key for this seed and node."""
         return hashlib.sha256(f"{seed}/{node}/{member}".encode()).digest()
 
     chosen = set(sorted(candidates, key=rank)[:count])
@@ -62,7 +63,7 @@ def draw(candidates: tuple[str, ...], *, count: int, seed: int, node: str) -> tu
 
 
 def blast_limit(radius: BlastRadius, members: int) -> int:
-    """At most how many members may be under a fault at once; a minority (at least one) where nothing is said."""
+    """Return how many members may be under a fault at once. The default is a minority, and at least one."""
     limits = []
     if radius.members is not None:
         limits.append(radius.members)
@@ -72,7 +73,7 @@ def blast_limit(radius: BlastRadius, members: int) -> int:
 
 
 def target_words(node: InjectNode) -> str:
-    """The target as people say it: ``role leader``, ``2 of etcd-1, etcd-2``."""
+    """Describe an injection's target in words, such as ``role leader`` or ``2 of etcd-1, etcd-2``."""
     target = node.step.target
     if target.dependency is not None:
         return f"dependency {target.dependency}"

@@ -1,4 +1,4 @@
-"""PromQL over recorded samples: parse (by library), check, evaluate. Pure; knows no clock and no I/O."""
+"""Parsing, static checking and evaluation of PromQL over recorded samples, without clocks or I/O."""
 
 from meshkit_chaos.promql.bounds import never_bad, never_good
 from meshkit_chaos.promql.checks import fills_missing, filtering_comparison, range_windows, reach_ns, surely_single

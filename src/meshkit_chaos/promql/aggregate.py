@@ -1,4 +1,4 @@
-"""Aggregation over labels: groups of samples to one sample each (topk and bottomk: to a choice of them)."""
+"""PromQL's aggregation operators, which reduce each group of samples to one (or a few, for topk and bottomk)."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ REDUCE: Final[dict[str, Callable[[list[float]], float]]] = {
 
 
 def aggregate(node: Aggregation, samples: Iterable[Sample], parameter: float | None) -> list[Sample]:
-    """No samples give no groups, hence nothing: an aggregation never makes a value out of no data."""
+    """Apply an aggregation operator to samples. Empty input gives an empty result, never a default value."""
     groups: dict[Labels, list[Sample]] = defaultdict(list)
     for sample in samples:
         groups[_group(node, sample.labels)].append(sample)
@@ -59,19 +59,21 @@ def _decimal(value: float) -> str:
 
 
 def _group(node: Aggregation, labels: Labels) -> Labels:
+    """Return the labels that identify a sample's group under the ``by`` or ``without`` clause."""
     if node.by:
         return only(labels, node.labels) if node.labels else ()
     return without(labels, node.labels)
 
 
 def _whole(op: str, parameter: float | None) -> int:
-    if parameter is None or not -_INT64 <= parameter < _INT64:  # NaN fails both
+    """Return the parameter of topk or bottomk as an integer. Raises EvaluationError if it is NaN or out of range."""
+    if parameter is None or not -_INT64 <= parameter < _INT64:  # NaN fails both comparisons
         raise EvaluationError(f"{op}() cannot keep {parameter} series; expected an integer")
     return int(parameter)
 
 
 def _extreme(op: str, most: int, members: list[Sample]) -> list[Sample]:
-    """The ``most`` largest (smallest) samples; NaN counts as worse than any value, ties go by label set."""
+    """Return the ``k`` largest samples for topk, or smallest for bottomk. NaN ranks last, and labels break ties."""
     direction = -1.0 if op == "topk" else 1.0
 
     def order(sample: Sample) -> tuple[bool, float, Labels]:

@@ -15,6 +15,7 @@ INF: Final = math.inf
 
 
 def divide(left: float, right: float) -> float:
+    """Divide as Go does: division by zero gives an infinity or NaN."""
     if right != 0:
         return left / right
     if left == 0 or math.isnan(left):
@@ -23,12 +24,14 @@ def divide(left: float, right: float) -> float:
 
 
 def modulo(left: float, right: float) -> float:
+    """Return the remainder as Go's math.Mod does: NaN for a zero divisor or an infinite dividend."""
     if right == 0 or math.isinf(left):
         return NAN
     return math.fmod(left, right)
 
 
 def power(left: float, right: float) -> float:
+    """Raise ``left`` to the power ``right`` as Go's math.Pow does, with an infinity or NaN instead of an error."""
     try:
         return math.pow(left, right)
     except OverflowError:
@@ -59,10 +62,12 @@ COMPARE: Final[dict[str, Callable[[float, float], bool]]] = {
 
 
 def floor(value: float) -> float:
+    """Round down, preserving NaN, infinities and signed zero."""
     return float(math.floor(value)) if math.isfinite(value) and value != 0 else value
 
 
 def ceil(value: float) -> float:
+    """Round up, preserving NaN, infinities and the sign."""
     return math.copysign(math.ceil(value), value) if math.isfinite(value) else value
 
 
@@ -82,6 +87,8 @@ def sqrt(value: float) -> float:
 
 
 def logarithm(function: Callable[[float], float]) -> Callable[[float], float]:
+    """Wrap a logarithm so that it returns -Inf for zero and NaN for negative values, instead of raising."""
+
     def log(value: float) -> float:
         if value == 0:
             return -INF
@@ -104,26 +111,27 @@ MATHS: Final[dict[str, Callable[[float], float]]] = {
 
 
 def minimum(left: float, right: float) -> float:
-    """Go's math.Min: -Inf wins over NaN, NaN over the rest."""
+    """Return the smaller value as Go's math.Min does: -Inf wins over NaN, and NaN over any other value."""
     if -INF in (left, right):
         return -INF
     return NAN if math.isnan(left) or math.isnan(right) else min(left, right)
 
 
 def maximum(left: float, right: float) -> float:
-    """Go's math.Max: +Inf wins over NaN, NaN over the rest."""
+    """Return the larger value as Go's math.Max does: +Inf wins over NaN, and NaN over any other value."""
     if INF in (left, right):
         return INF
     return NAN if math.isnan(left) or math.isnan(right) else max(left, right)
 
 
 def round_to(value: float, nearest: float) -> float:
-    """To the nearest multiple, ties up; by way of the inverse, as Prometheus does (tenths stay exact)."""
+    """Round to the nearest multiple of ``nearest``, with ties up. As in Prometheus, the inverse keeps tenths exact."""
     inverse = divide(1.0, nearest)
     return divide(floor(value * inverse + 0.5), inverse)
 
 
 def add_compensated(increment: float, total: float, lost: float) -> tuple[float, float]:
+    """Perform one step of Kahan-Neumaier summation, and return the new total and compensation."""
     new = total + increment
     if math.isinf(new):
         return new, 0.0
@@ -133,6 +141,7 @@ def add_compensated(increment: float, total: float, lost: float) -> tuple[float,
 
 
 def compensated_sum(values: Iterable[float]) -> float:
+    """Sum values with Kahan-Neumaier compensation for rounding errors."""
     total = lost = 0.0
     for value in values:
         total, lost = add_compensated(value, total, lost)
@@ -140,7 +149,7 @@ def compensated_sum(values: Iterable[float]) -> float:
 
 
 def mean(values: list[float]) -> float:
-    """The sum over the count; a running mean only where the sum of finite values would overflow."""
+    """Return the arithmetic mean. A running mean is used only if the sum of finite values would overflow."""
     total = compensated_sum(values)
     if math.isfinite(total) or not all(map(math.isfinite, values)):
         return total / len(values)
@@ -151,7 +160,7 @@ def mean(values: list[float]) -> float:
 
 
 def variance(values: list[float]) -> float:
-    """The population's variance, by Welford's method, as Prometheus computes it over labels."""
+    """Return the population variance by Welford's method, as Prometheus's ``stdvar`` does."""
     average = values[0]
     squares = 0.0 if math.isfinite(average) else NAN
     for count, value in enumerate(values[1:], start=2):
@@ -162,7 +171,7 @@ def variance(values: list[float]) -> float:
 
 
 def compensated_variance(values: list[float]) -> float:
-    """The same with compensated sums, as Prometheus computes it over time."""
+    """Return the population variance with compensated sums, as Prometheus's ``stdvar_over_time`` does."""
     average = average_lost = squares = squares_lost = 0.0
     for count, value in enumerate(values, start=1):
         delta = value - (average + average_lost)
@@ -172,16 +181,17 @@ def compensated_variance(values: list[float]) -> float:
 
 
 def smallest(values: Iterable[float]) -> float:
-    """The least value; NaN only where nothing else is there."""
+    """Return the smallest value that is not NaN, or NaN if there is none."""
     return min((value for value in values if not math.isnan(value)), default=NAN)
 
 
 def largest(values: Iterable[float]) -> float:
+    """Return the largest value that is not NaN, or NaN if there is none."""
     return max((value for value in values if not math.isnan(value)), default=NAN)
 
 
 def quantile(q: float, values: Iterable[float]) -> float:
-    """Linear interpolation between ranks; NaN sorts below everything; outside 0 to 1 the answer is -Inf or +Inf."""
+    """Return the ``q``-quantile by linear interpolation. NaN sorts first, and ``q`` outside 0 to 1 gives -Inf or +Inf."""
     ordered = sorted(values, key=lambda value: (not math.isnan(value), 0.0 if math.isnan(value) else value))
     if not ordered or math.isnan(q):
         return NAN

@@ -1,8 +1,8 @@
-"""What values a query can have, whatever the data, against a band: an objective that cannot fail (or hold) is a mistake.
+"""Static analysis of the values that a query can return, to detect objectives that can never fail or never pass.
 
-Takes a query and a band; gives a sentence, or None where nothing can be said. Only what follows from the query's own shape
-counts: a filter (``x == 0`` is 0 or nothing), a comparison with ``bool`` (0 or 1), ``absent`` (1 or nothing), ``count``
-(at least 1 or nothing). Nothing at all is unknown, never bad, so a query that turns its bad case into nothing cannot fail.
+Only the structure of the query counts: a filter (``x == 0`` is 0 or nothing), a comparison with ``bool`` (0 or 1), ``absent``
+(1 or nothing) and ``count`` (at least 1 or nothing). An empty result is unknown and never bad, so a query that returns nothing
+in its bad case cannot fail.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ _WITHIN_TIME: Final = frozenset({"min_over_time", "max_over_time", "last_over_ti
 
 
 class ValueRange(Struct, frozen=True):
-    """The values that a query may have: single ``points``, or an interval whose ends may be left out, less one ``hole``."""
+    """The values that a query can return: discrete ``points``, or an open or closed interval minus one ``hole``."""
 
     low: float
     high: float
@@ -32,7 +32,7 @@ class ValueRange(Struct, frozen=True):
     hole: float | None = None
 
     def witnesses(self, edges: tuple[float, ...]) -> list[float]:
-        """Values inside, enough to show both sides of every edge that the interval crosses."""
+        """Return values in the range that cover both sides of each of the ``edges`` that the range crosses."""
         if self.points is not None:
             return sorted(self.points)
         near = [value for edge in (*edges, self.low, self.high) for value in _around(edge)]
@@ -46,16 +46,17 @@ class ValueRange(Struct, frozen=True):
 
 
 def never_bad(query: Query, band: Band) -> str | None:
-    """Say why the query's value can never be outside the band; None where it may be."""
+    """Explain why the query's value can never violate the threshold; None if it can."""
     return _against(query, band, wanted="bad", cannot="fail")
 
 
 def never_good(query: Query, band: Band) -> str | None:
-    """Say why the query's value can never be inside the band; None where it may be."""
+    """Explain why the query's value can never meet the threshold; None if it can."""
     return _against(query, band, wanted="good", cannot="hold")
 
 
 def _against(query: Query, band: Band, *, wanted: str, cannot: str) -> str | None:
+    """Explain why the query can never reach ``state`` (good or bad) under the threshold; None if it can."""
     found = _reach(query.root)
     if found is None:
         return None
@@ -67,6 +68,7 @@ def _against(query: Query, band: Band, *, wanted: str, cannot: str) -> str | Non
 
 
 def _around(edge: float) -> tuple[float, ...]:
+    """Return a finite boundary value, with test values just below and above it."""
     if math.isinf(edge):
         return ()
     step = max(abs(edge) * 1e-9, 1e-9)
@@ -74,6 +76,7 @@ def _around(edge: float) -> tuple[float, ...]:
 
 
 def _reach(node: Node) -> tuple[ValueRange, str] | None:
+    """Return the values that an expression can have, with an explanation; None if nothing can be inferred."""
     match node:
         case Number():
             return ValueRange(node.value, node.value, points=frozenset({node.value})), f"it is always {node.value:g}"
@@ -92,6 +95,7 @@ def _reach(node: Node) -> tuple[ValueRange, str] | None:
 
 
 def _call(node: Call) -> tuple[ValueRange, str] | None:
+    """Return the values that a function call can have, with an explanation; None if nothing can be inferred."""
     if node.function in {"absent", "absent_over_time", "present_over_time"}:
         return ValueRange(1, 1, points=frozenset({1.0})), f"{node.function}() returns 1 or nothing"
     if node.function == "count_over_time":
@@ -102,6 +106,7 @@ def _call(node: Call) -> tuple[ValueRange, str] | None:
 
 
 def _negated(found: tuple[ValueRange, str] | None) -> tuple[ValueRange, str] | None:
+    """Return the range of an expression after unary minus, with the same explanation."""
     if found is None:
         return None
     reach, why = found
@@ -111,6 +116,7 @@ def _negated(found: tuple[ValueRange, str] | None) -> tuple[ValueRange, str] | N
 
 
 def _comparison(node: Binary) -> tuple[ValueRange, str] | None:
+    """Return the values that a comparison can have, with an explanation; None if nothing can be inferred."""
     if node.op not in COMPARISONS:
         return None
     if node.returns_bool or kind_of(node) == "scalar":
@@ -124,6 +130,7 @@ def _comparison(node: Binary) -> tuple[ValueRange, str] | None:
 
 
 def _filtered(op: str, limit: float) -> ValueRange:
+    """Return the values that pass the comparison ``value <op> limit``."""
     match op:
         case "==":
             return ValueRange(limit, limit, points=frozenset({limit}))
@@ -136,6 +143,7 @@ def _filtered(op: str, limit: float) -> ValueRange:
 
 
 def _aggregation(node: Aggregation) -> tuple[ValueRange, str] | None:
+    """Return the values that an aggregation can have, with an explanation; None if nothing can be inferred."""
     if node.op in {"count", "count_values"}:
         return ValueRange(1, math.inf), f"{node.op}() returns at least 1, or nothing if there is nothing to count"
     if node.op == "group":

@@ -1,6 +1,7 @@
-"""When the newest values of recorded series change, so that what was read at one instant need not be read at the next.
+"""A cache for results that stay valid until the newest value of a recorded series changes.
 
-Who leads and who is up seldom changes, and the judge asks at every round. One pass over each series finds all changes.
+Values such as the current leader rarely change, but they are evaluated in every round. One pass over each series finds all
+changes.
 """
 
 from __future__ import annotations
@@ -19,9 +20,9 @@ Value = TypeVar("Value")
 
 
 class UntilChanged(Generic[Value]):
-    """Remembers what ``read`` gives, which may only depend on the newest value of each series of ``metric``.
+    """A cache of the result of ``read``, which is recomputed only when a series of ``metric`` changes.
 
-    Nothing is remembered of series that still grow.
+    ``read`` may depend only on the newest value of each series. Nothing is cached for series that are still growing.
     """
 
     def __init__(self, metric: str, read: Callable[[Storage, int, EvaluationSettings], Value]) -> None:
@@ -32,6 +33,7 @@ class UntilChanged(Generic[Value]):
         self._last: tuple[int, Value] | None = None
 
     def at(self, storage: Storage, at_ns: int, settings: EvaluationSettings) -> Value:
+        """Return the result of ``read`` at a time, from the cache if no series has changed since the last call."""
         series = storage.named(self._metric)
         if series is not self._series or settings is not self._settings:
             finished = isinstance(series, tuple) and all(isinstance(one, Series) for one in series)
@@ -46,10 +48,10 @@ class UntilChanged(Generic[Value]):
 
 
 def _changes(series: SeriesLike, settings: EvaluationSettings) -> Iterator[int]:
-    """The instants at which it begins, has another value, gets too old, and comes back."""
+    """Yield the times at which a series starts, changes its value, expires or reappears."""
     times, later = series.times, series.times[1:]
     life = settings.lookback_ns + settings.closed
-    bits = array("q", array("d", series.values).tobytes())  # as numbers, 0 equals -0, and NaN nothing
+    bits = array("q", array("d", series.values).tobytes())  # as floats, 0 == -0 and NaN != NaN
     yield from (times[0], times[-1] + life)
     if bits[:-1] != bits[1:]:
         yield from compress(later, map(ne, bits, bits[1:]))

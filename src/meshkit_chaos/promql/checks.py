@@ -1,4 +1,4 @@
-"""What can be said about a query without data: its windows, its reach, whether it filters, whether it gives one element."""
+"""Static analysis of a query: its range windows, its lookback, its filters and the size of its result."""
 
 from __future__ import annotations
 
@@ -24,17 +24,18 @@ _DEFAULT = EvaluationSettings()
 
 
 def range_windows(query: Query) -> tuple[int, ...]:
-    """Every range and subquery window in the query, in nanoseconds, outermost first."""
+    """Return the length in ns of every range and subquery window in the query, outermost first."""
     spans = (node.range_ns for node in walk(query.root) if isinstance(node, Selector | Subquery))
     return tuple(span for span in spans if span is not None)
 
 
 def reach_ns(query: Query, settings: EvaluationSettings = _DEFAULT) -> int:
-    """How far before the evaluated instant samples can matter: windows, offsets and the lookback, nested ones added up."""
+    """Return how far before the evaluation time a query can read samples, including nested ranges and offsets."""
     return max(0, _reach(query.root, settings))
 
 
 def _reach(node: Node, settings: EvaluationSettings) -> int:
+    """Return how far before the evaluation time an expression can read samples."""
     inner = max((_reach(child, settings) for child in children(node)), default=0)
     match node:
         case Selector():
@@ -46,9 +47,9 @@ def _reach(node: Node, settings: EvaluationSettings) -> int:
 
 
 def filtering_comparison(query: Query) -> str | None:
-    """Describe the comparison without ``bool`` that decides whether the query gives a value at all; None where there is none.
+    """Return a warning if the query's outermost comparison lacks ``bool``, and None otherwise.
 
-    Such a query gives nothing where the comparison does not hold, so a band on its value sees only the series that satisfy it.
+    Such a query returns nothing when the comparison is false, so a threshold sees only the series that satisfy it.
     """
     node = query.root
     while isinstance(node, Binary) and node.op in {"and", "unless"}:
@@ -62,9 +63,9 @@ def filtering_comparison(query: Query) -> str | None:
 
 
 def fills_missing(query: Query) -> str | None:
-    """Describe where the query makes a value out of no data (``or vector(0)``); None where it does not.
+    """Return a warning if the query returns a value without any data, as with ``or vector(0)``, and None otherwise.
 
-    Such a query has a value when nothing was measured, so its band is no evidence.
+    Such a query has a value when nothing was measured, so meeting its threshold is no evidence.
     """
     for node in walk(query.root):
         if isinstance(node, Binary) and node.op == "or" and _needs_no_data(node.right):
@@ -79,11 +80,12 @@ def _needs_no_data(node: Node) -> bool:
 
 
 def surely_single(query: Query) -> bool:
-    """Whether the result can never have more than one element, whatever the data. (It may have none.)"""
+    """Return whether the query's result can never have more than one element, whatever the data."""
     return _single(query.root)
 
 
 def _single(node: Node) -> bool:
+    """Return whether an expression can never return more than one series."""
     if kind_of(node) == "scalar" or _labels(node) == frozenset():
         return True
     match node:
@@ -102,7 +104,11 @@ def _single(node: Node) -> bool:
 
 
 def _single_binary(node: Binary) -> bool:
-    """One-to-one gives at most as many results as its smaller side; group_left and the filters as many as their left."""
+    """Return whether a binary operation can never return more than one series.
+
+    One-to-one matching returns at most as many series as its smaller side, and group_left and filters as many as their left
+    side.
+    """
     if kind_of(node.left) == "scalar" or node.matching.cardinality == "one-to-many":
         return _single(node.right)
     if node.op in SET_OPERATORS:
@@ -113,7 +119,7 @@ def _single_binary(node: Binary) -> bool:
 
 
 def _labels(node: Node) -> frozenset[str] | None:
-    """The labels that results can have at most; None where nothing is known."""
+    """Return the label names that an expression's results can have; None if they are unknown."""
     match node:
         case Aggregation():
             return _aggregated_labels(node)
@@ -136,10 +142,12 @@ def _labels(node: Node) -> frozenset[str] | None:
 
 
 def _target(node: Call) -> frozenset[str]:
+    """Return the label that a ``label_replace`` or ``label_join`` call writes, as a set."""
     return frozenset(getattr(arg, "value", "") for arg in node.args[1:2])
 
 
 def _aggregated_labels(node: Aggregation) -> frozenset[str] | None:
+    """Return the label names that an aggregation's results can have; None if they are unknown."""
     inner = _labels(node.body)
     if node.op == "count_values":
         return None
@@ -151,6 +159,7 @@ def _aggregated_labels(node: Aggregation) -> frozenset[str] | None:
 
 
 def _binary_labels(node: Binary) -> frozenset[str] | None:
+    """Return the label names that a binary operation's results can have; None if they are unknown."""
     if node.op == "or":
         left, right = _labels(node.left), _labels(node.right)
         return None if left is None or right is None else left | right

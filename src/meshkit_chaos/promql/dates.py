@@ -28,7 +28,7 @@ _FIELDS: Final[dict[str, Callable[[datetime], int]]] = {
 
 
 def date_field(function: str, seconds: float) -> float:
-    """NaN if the value is not a time in the years 1 to 9999."""
+    """Apply a date function, such as ``hour``, to a Unix time. Return NaN if it is outside the years 1 to 9999."""
     try:
         return float(_FIELDS[function](_EPOCH + timedelta(seconds=int(seconds))))
     except (OverflowError, ValueError):

@@ -1,6 +1,6 @@
-"""Why a query returns nothing: which matcher, range or join left it without series.
+"""Explanations of empty query results: which matcher, range or join left the query without series.
 
-A comparison that filters out every series is a result. Any other empty part of a query means that nothing was measured.
+A comparison that filters out every series is a valid result. Any other empty part of a query means that nothing was measured.
 """
 
 from __future__ import annotations
@@ -24,14 +24,14 @@ _MOST_VALUES: Final = 6
 
 
 def is_filter(node: Node) -> bool:
-    """Whether an operation can turn series that are present into an empty result."""
+    """Return whether an operation can turn series that are present into an empty result."""
     if isinstance(node, Binary):
         return node.op in {"and", "unless"} or (node.op in COMPARISONS and not node.returns_bool)
     return isinstance(node, Call) and node.function in ABSENCE_TESTS
 
 
 def measurements(node: Node) -> Iterator[Node]:
-    """The largest parts of an expression that are empty only if data is missing.
+    """Yield the largest subexpressions that are empty only if data is missing.
 
     The argument of ``absent()`` and the right side of ``unless`` are left out, because the query expects them to be empty.
     """
@@ -50,7 +50,7 @@ def measurements(node: Node) -> Iterator[Node]:
 
 
 def _is_scalar_call(node: Node) -> bool:
-    """``scalar()`` turns missing data into NaN, so the expression around it is not empty."""
+    """Return whether a node calls ``scalar()``, which turns missing data into NaN instead of an empty result."""
     return isinstance(node, Call) and node.function == "scalar"
 
 
@@ -59,11 +59,12 @@ def _is_set_operation(node: Node) -> bool:
 
 
 def _is_unfiltered(node: Node) -> bool:
+    """Return whether an expression contains no filter and no set operation."""
     return not any(is_filter(inner) or _is_set_operation(inner) for inner in walk(node))
 
 
 def why_empty(evaluator: Evaluator, node: Node, storage: Storage, at_ns: int, corrections: Corrections | None = None) -> str:
-    """Explain why a part from ``measurements`` is empty; return "" if it is not. Raises EvaluationError."""
+    """Explain why a subexpression from ``find_measured_parts`` is empty; "" if it is not. Raises EvaluationError."""
     if isinstance(node, Selector):
         return _why_unselected(evaluator, node, storage, at_ns)
     if kind_of(node) == "vector" and evaluator.part(node, storage, at_ns, corrections):
@@ -77,7 +78,7 @@ def why_empty(evaluator: Evaluator, node: Node, storage: Storage, at_ns: int, co
 
 
 def _why_no_result(node: Node) -> str:
-    """Why an operation is empty although its operands are not."""
+    """Explain why an operation is empty although its operands are not."""
     if isinstance(node, Binary):
         return f"no series on the left of '{node.op}' has the same labels as a series on the right"
     if isinstance(node, Call) and any(kind_of(arg) == "matrix" for arg in node.args):
@@ -88,6 +89,7 @@ def _why_no_result(node: Node) -> str:
 
 
 def _why_unselected(evaluator: Evaluator, selector: Selector, storage: Storage, at_ns: int) -> str:
+    """Explain why a selector has no sample at a time; "" if it has one."""
     settings = evaluator.settings
     if any(latest(one, at_ns - selector.offset_ns, settings) for _, one in evaluator.selections[selector].of(storage)):
         return ""
@@ -100,7 +102,7 @@ def _why_unselected(evaluator: Evaluator, selector: Selector, storage: Storage, 
 
 
 def blame_matcher(selector: Selector, series: Sequence[Labels], view: LabelView = AS_STORED) -> str:
-    """Name the first matcher that leaves none of a metric's series, and the values that exist; "" if a series is left."""
+    """Name the first matcher that excludes all remaining series, and the values that exist; "" if a series matches."""
     for place, matcher in enumerate(selector.matchers):
         left = [labels for labels in series if view.accepts(matcher, labels)]
         if series and not left:

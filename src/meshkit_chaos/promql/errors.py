@@ -1,17 +1,17 @@
-"""What can be wrong with a query: its text, its place outside the subset, or its meeting with the data.
+"""The errors of parsing and evaluating PromQL.
 
-All are ``ValueError``: the caller knows the document, line and column and puts them in front.
+All are ``ValueError`` subclasses without a position. The caller adds the file, line and column.
 """
 
 from __future__ import annotations
 
 
 class PromQLError(ValueError):
-    """The text is not a query. The message is one sentence that names what was found and what was expected."""
+    """The text is not a valid query. The message is one sentence that names what was found and what was expected."""
 
 
 class UnsupportedPromQL(PromQLError):
-    """The text is PromQL, but outside the documented subset. ``construct`` is the refused part by name."""
+    """The query is valid PromQL, but outside the supported subset. ``construct`` names the rejected part."""
 
     def __init__(self, construct: str, hint: str) -> None:
         super().__init__(f"{construct} is not supported; {hint}")
@@ -28,4 +28,7 @@ class GrafanaVariableError(PromQLError):
 
 
 class EvaluationError(ValueError):
-    """The query cannot be evaluated over this data (ambiguous matching, duplicate results). Never a value, never a pass."""
+    """The query cannot be evaluated over this data, for example because of ambiguous matching or duplicate results.
+
+    The error never counts as a value or as a pass.
+    """

@@ -1,11 +1,10 @@
-"""Evaluate a query over recorded samples at one instant, with Prometheus's semantics.
+"""Evaluation of a query over recorded samples at one instant, with Prometheus's semantics.
 
-Takes a ``Query``, a ``Storage`` and an instant (integer nanoseconds on the storage's time line); gives a ``Scalar`` or
-``Vector``. Refuses ambiguous matching, duplicate results and work beyond a bound with an ``EvaluationError``. Times become
-Unix time only where PromQL shows them (``time()``, ``timestamp()``, the steps of a subquery).
+Times are integer ns on the storage's clock. They become Unix time only where PromQL exposes them: in ``time()``,
+``timestamp()`` and the steps of a subquery. Ambiguous matching, duplicate results and excessive work raise ``EvaluationError``.
 
-Prometheus evaluates each expression over all its steps before what is around it. So do not join what it would not: range
-functions and the unary minus refuse two series that become alike even at different steps of a subquery (``origins``); since
+Prometheus evaluates each expression over all its steps before the enclosing expression. To match it, range functions and unary
+minus reject two series that end up with the same labels even at different steps of a subquery (see ``result_origins``). Since
 version 3, so do ``label_replace`` and ``label_join``.
 """
 
@@ -58,28 +57,28 @@ _DEFAULT: Final = EvaluationSettings()
 
 
 class Corrections(Protocol):
-    """Supplies an evaluation with what the record shows and PromQL ignores."""
+    """Hooks that correct an evaluation with evidence that the record contains and PromQL ignores."""
 
     def window(self, function: str, series: SeriesLike, window: Window) -> Window:
-        """The samples that a range function should use."""
+        """Return the samples that a range function should use instead of ``window``."""
         ...
 
     def was_zero(self, series: SeriesLike, then_ns: int, now_ns: int) -> bool:
-        """Whether a series that an offset does not find is a counter that has been created since."""
+        """Return whether a series is a counter that was created between the two times, and so was zero at the first."""
         ...
 
     def above(self, bound: float) -> float:
-        """The value of a quantile that lies above the highest finite bucket."""
+        """Return the value to use for a histogram quantile that lies above the highest finite bucket ``bound``."""
         ...
 
 
 def evaluate(query: Query, storage: Storage, at_ns: int, settings: EvaluationSettings = _DEFAULT) -> Scalar | Vector:
-    """Evaluate once. For many instants over one storage, keep an ``Evaluator``. Raises EvaluationError."""
+    """Evaluate a query at one time. To evaluate it repeatedly, keep an ``Evaluator``. Raises EvaluationError."""
     return Evaluator(query, settings).at(storage, at_ns)
 
 
 class Evaluator:
-    """A query made ready to be evaluated at many instants: it remembers which series its selectors mean."""
+    """A reusable evaluator of one query, which caches the series that its selectors match."""
 
     def __init__(self, query: Query, settings: EvaluationSettings = _DEFAULT, view: LabelView = AS_STORED) -> None:
         self.query = query
@@ -92,24 +91,24 @@ class Evaluator:
         self._last: tuple[object, float | NoData] | None = None
 
     def at(self, storage: Storage, at_ns: int) -> Scalar | Vector:
-        """The query's value at one instant. Raises EvaluationError."""
+        """Return the query's result at one time. Raises EvaluationError."""
         return self._evaluated(storage, at_ns)[0]
 
     def part(self, node: Node, storage: Storage, at_ns: int, corrections: Corrections | None = None) -> list[Sample]:
-        """The value of a vector expression that uses the query's selectors. Raises EvaluationError."""
+        """Evaluate a vector subexpression that uses the query's selectors. Raises EvaluationError."""
         return _Evaluation(storage, self.settings, self.selections, self._valueless, corrections).vector(node, at_ns)
 
     def number(
         self, storage: Storage, at_ns: int, *, skip_nan: bool = False, corrections: Corrections | None = None
     ) -> float | NoData:
-        """The one finite number that an indicator needs, or why there is none.
+        """Evaluate the query to the single finite number that an indicator needs, or to the reason why there is none.
 
-        There is none where anything on the way to it was not a number, although ``min``, ``max``, ``topk`` and comparisons
-        skip that: one bad member must not hide behind the others. ``skip_nan``: the author wants it skipped.
+        Any NaN in an intermediate result gives ``NoData``, although ``min``, ``max``, ``topk`` and comparisons skip it: one bad
+        member must not be hidden by the others. ``skip_nan`` turns that rule off.
         """
         if not self._timeless or corrections is not None:
             return self._number(storage, at_ns, skip_nan=skip_nan, corrections=corrections)
-        # Who leads and who is up seldom changes from one round to the next, and the same values give the same number.
+        # Inputs such as the current leader rarely change between rounds, and equal inputs give the same result.
         read = (skip_nan, [selection.newest(storage, at_ns, self.settings) for selection in self.selections.values()])
         if self._last is None or self._last[0] != read:
             self._last = (read, self._number(storage, at_ns, skip_nan=skip_nan))
@@ -118,6 +117,7 @@ class Evaluator:
     def _number(
         self, storage: Storage, at_ns: int, *, skip_nan: bool, corrections: Corrections | None = None
     ) -> float | NoData:
+        """Evaluate the query to a single finite number or ``NoData``, without the cache."""
         try:
             value, nan = self._evaluated(storage, at_ns, corrections)
         except EvaluationError as error:
@@ -126,11 +126,11 @@ class Evaluator:
         return NoData(nan) if nan and not skip_nan and not isinstance(found, NoData) else found
 
     def exported(self, storage: Storage, at_ns: int) -> frozenset[Export]:
-        """Which member exports which of the query's metrics at one instant."""
+        """Return the (metric, member) pairs of the query's metrics that are exported at one time."""
         return self.inputs.exported(storage, at_ns, self.settings)
 
     def _evaluated(self, storage: Storage, at_ns: int, corrections: Corrections | None = None) -> tuple[Scalar | Vector, str]:
-        """The value, and where on the way to it the first thing was that is not a number."""
+        """Return the query's result, and a description of the first NaN in its evaluation (empty if there was none)."""
         one = _Evaluation(storage, self.settings, self.selections, self._valueless, corrections)
         if self.query.kind == "scalar":
             return Scalar(one.number(self.query.root, at_ns)), one.nan
@@ -138,12 +138,12 @@ class Evaluator:
 
 
 def _reads_time(node: Node) -> bool:
-    """Whether its value depends on more than the newest value of each series."""
+    """Return whether a node's value depends on more than the newest value of each series."""
     return kind_of(node) == "matrix" or (isinstance(node, Call) and node.function in {"time", "timestamp"})
 
 
 class _Evaluation:
-    """One evaluation. Methods take a node and the instant it is seen at (subqueries and offsets move it)."""
+    """The state of one evaluation of a query. Its methods take a node and a time, which subqueries and offsets shift."""
 
     def __init__(
         self,
@@ -161,9 +161,10 @@ class _Evaluation:
         self.nan = ""
         self._left = _MOST_SAMPLES
         self._origins = Origins()
-        self._next_step: dict[int, int] = {}  # of each subquery, behind the last range that was asked for
+        self._next_step: dict[int, int] = {}  # by subquery: the step after its last range
 
     def _spend(self, samples: int) -> None:
+        """Deduct samples from the evaluation's budget. Raises EvaluationError when it is exhausted."""
         self._left -= samples
         if self._left < 0:
             raise EvaluationError(
@@ -171,15 +172,18 @@ class _Evaluation:
             )
 
     def _note_nan(self, node: Node, labels: Labels) -> None:
+        """Remember which series and expression produced the evaluation's first NaN."""
         self.nan = self.nan or f"{show(labels) if labels else 'a number'} is NaN{origin_of(node)}"
 
     def number(self, node: Node, at_ns: int) -> float:
+        """Evaluate a scalar expression, and record it if the result is NaN."""
         value = self._number(node, at_ns)
         if math.isnan(value):
             self._note_nan(node, ())
         return value
 
     def _number(self, node: Node, at_ns: int) -> float:
+        """Evaluate a scalar expression according to its node type."""
         match node:
             case Number():
                 return node.value
@@ -196,6 +200,7 @@ class _Evaluation:
                 raise AssertionError(f"not a scalar: {node}")
 
     def vector(self, node: Node, at_ns: int) -> list[Sample]:
+        """Evaluate a vector expression, and record it if the result contains NaN."""
         samples = self._vector(node, at_ns)
         if not self.nan and id(node) not in self._valueless:
             for labels, value in samples:
@@ -205,6 +210,7 @@ class _Evaluation:
         return samples
 
     def _vector(self, node: Node, at_ns: int) -> list[Sample]:
+        """Evaluate a vector expression according to its node type."""
         match node:
             case Selector():
                 return self._selected(node, at_ns)
@@ -226,7 +232,7 @@ class _Evaluation:
                 raise AssertionError(f"not a vector: {node}")
 
     def _nameless(self, node: Node, results: Iterable[tuple[Labels, float]], what: str) -> list[Sample]:
-        """Results without the metric's name, each from one series: the same one at every step."""
+        """Remove the metric name from results. Raises EvaluationError if two series then collide, at any step."""
         out = []
         for source, value in results:
             labels = without_name(source)
@@ -235,6 +241,7 @@ class _Evaluation:
         return out
 
     def _selected(self, selector: Selector, at_ns: int) -> list[Sample]:
+        """Evaluate an instant selector. With corrections, counters created since its offset read as zero."""
         samples = [Sample(labels, value) for labels, _, value in self._instant(selector, at_ns)]
         if selector.offset_ns and self._corrections is not None and id(selector) not in self._valueless:
             then, series = at_ns - selector.offset_ns, self._selections[selector].of(self._storage)
@@ -242,6 +249,7 @@ class _Evaluation:
         return samples
 
     def _instant(self, selector: Selector, at_ns: int) -> list[tuple[Labels, int, float]]:
+        """Return the labels, timestamp and value of the newest sample of each series that a selector matches."""
         series = self._selections[selector].of(self._storage)
         self._spend(len(series))
         out = []
@@ -251,6 +259,7 @@ class _Evaluation:
         return out
 
     def _binary(self, node: Binary, at_ns: int) -> list[Sample]:
+        """Evaluate a binary operation with at least one vector operand."""
         if kind_of(node.right) == "scalar":
             number = self.number(node.right, at_ns)
             return with_scalar(node, self.vector(node.left, at_ns), number, vector_left=True)
@@ -261,6 +270,7 @@ class _Evaluation:
         return operation(node, self.vector(node.left, at_ns), self.vector(node.right, at_ns))
 
     def _call(self, node: Call, at_ns: int) -> list[Sample]:
+        """Evaluate a call of a function that takes no range and returns a vector."""
         match node.function:
             case "vector":
                 return [Sample((), self.number(node.args[0], at_ns))]
@@ -282,7 +292,7 @@ class _Evaluation:
         return VECTOR_FUNCTIONS[node.function](samples, numbers)
 
     def _relabelled(self, node: Call, samples: list[Sample], texts: list[str]) -> list[Sample]:
-        """Version 3 replaces labels of whole series, version 2 step by step."""
+        """Apply ``label_replace`` or ``label_join``. Prometheus 3 detects collisions across steps, 2 only within a step."""
         relabel = label_join if node.function == "label_join" else label_replace
         changed = relabel(samples, *texts)
         if not self._settings.closed:
@@ -291,7 +301,7 @@ class _Evaluation:
         return changed
 
     def _timestamps(self, node: Node, at_ns: int) -> list[Sample]:
-        """Of a selector, when its samples were taken; of any other expression, when it is evaluated."""
+        """Evaluate ``timestamp()``: the sample times for a selector, and the evaluation time for other expressions."""
         seconds = self._settings.unix_seconds
         if isinstance(node, Selector):
             stamped = dict(own_timestamps(self._storage, at_ns - node.offset_ns, self._settings))
@@ -301,16 +311,18 @@ class _Evaluation:
         return [Sample(without_name(labels), seconds(at_ns)) for labels, _ in self.vector(node, at_ns)]
 
     def _over_range(self, node: Call, at_ns: int) -> list[Sample]:
+        """Evaluate a function over a range vector, such as ``rate`` or ``max_over_time``."""
         name = node.function
         windows = self._windows(name, operand(node), at_ns)
         if name == "absent_over_time":
             return absent(node.args[-1], present=bool(windows))
-        if name == "last_over_time":  # the one range function that keeps the metric's name
+        if name == "last_over_time":  # the only one that keeps the metric name
             return [Sample(one.labels, one.values[-1]) for one in windows]
         results = self._reduced(node, windows, at_ns)
         return self._nameless(node, results, f"{name}()")
 
     def _reduced(self, node: Call, windows: Iterable[Window], at_ns: int) -> list[tuple[Labels, float]]:
+        """Apply a range function to each series' window, and omit series with too few samples."""
         name = node.function
         if name == "quantile_over_time":
             q = self.number(node.args[0], at_ns)
@@ -325,6 +337,7 @@ class _Evaluation:
         return [(labels, value) for labels, value in rates if value is not None]
 
     def _windows(self, function: str, node: Node, at_ns: int) -> list[Window]:
+        """Evaluate the range selector or subquery that ``function`` takes, to one window of samples per series."""
         if isinstance(node, Subquery):
             return self._steps(node, at_ns)
         assert isinstance(node, Selector), node
@@ -341,7 +354,7 @@ class _Evaluation:
         return out
 
     def _steps(self, node: Subquery, at_ns: int) -> list[Window]:
-        """Evaluate the body at every multiple of the step inside the range: steps are aligned to Unix time."""
+        """Evaluate a subquery's body at each step in its range. Steps are aligned to Unix time."""
         step = node.step_ns or self._settings.subquery_step_ns
         end = at_ns - node.offset_ns
         start = end - node.range_ns
@@ -352,7 +365,7 @@ class _Evaluation:
         if first == start and not self._settings.closed:
             first += step
         for time in range(self._next_step.get(id(node), first), first, step):
-            self.vector(node.body, time)  # between two ranges of this subquery: in none, but the server refuses what is wrong
+            self.vector(node.body, time)  # in no range, but Prometheus reports errors here
             self._spend(1)
         self._next_step[id(node)] = end - (end + epoch) % step + step
         found: dict[Labels, Window] = {}

@@ -1,4 +1,4 @@
-"""Functions over instant vectors that are more than one formula per sample."""
+"""PromQL functions over instant vectors that need more than one formula per sample."""
 
 from __future__ import annotations
 
@@ -16,15 +16,18 @@ _Numbers = Sequence[float]
 
 
 def _each(samples: Sequence[Sample], change: Callable[[float], float]) -> list[Sample]:
+    """Apply a function to each sample's value, and drop the metric name."""
     return [Sample(without_name(labels), change(value)) for labels, value in samples]
 
 
 def _round(samples: Sequence[Sample], numbers: _Numbers) -> list[Sample]:
+    """Implement PromQL's ``round``: round each value to a multiple of the optional argument."""
     nearest = numbers[0] if numbers else 1.0
     return _each(samples, lambda value: round_to(value, nearest))
 
 
 def _clamp(samples: Sequence[Sample], numbers: _Numbers) -> list[Sample]:
+    """Implement PromQL's ``clamp``: limit each value to two bounds. The result is empty if they are reversed."""
     low, high = numbers
     if high < low:
         return []
@@ -42,12 +45,15 @@ VECTOR_FUNCTIONS: Final[dict[str, Callable[[Sequence[Sample], _Numbers], list[Sa
 
 
 def absent(node: Node, *, present: bool) -> list[Sample]:
-    """One sample of value 1 where nothing is there, with the labels that the selector fixes by equality."""
+    """Implement PromQL's ``absent``: unless ``present``, return the value 1 with the selector's equality labels."""
     return [] if present else [Sample(_fixed_labels(node), 1.0)]
 
 
 def _fixed_labels(node: Node) -> Labels:
-    """A label named by two matchers is not fixed, except that a first equality after another kind of matcher stands."""
+    """Return the labels that a selector's equality matchers determine, for the result of ``absent``.
+
+    A label with two matchers is omitted, unless its first equality matcher follows a matcher of another kind.
+    """
     fixed: dict[str, str] = {}
     once: set[str] = set()
     for matcher in node.matchers if isinstance(node, Selector) else ():
@@ -62,7 +68,7 @@ def _fixed_labels(node: Node) -> Labels:
 
 
 def label_join(samples: Sequence[Sample], target: str, between: str, *sources: str) -> list[Sample]:
-    """Set ``target`` to the values of the source labels, one after the other."""
+    """Implement PromQL's ``label_join``: set the label ``target`` to the joined values of the source labels."""
     return [
         Sample(replaced(labels, target, between.join(label(labels, source) for source in sources)), value)
         for labels, value in samples
@@ -70,7 +76,7 @@ def label_join(samples: Sequence[Sample], target: str, between: str, *sources: s
 
 
 def label_replace(samples: Sequence[Sample], target: str, template: str, source: str, pattern: str) -> list[Sample]:
-    """Where ``pattern`` matches the whole ``source`` label, set ``target`` to the filled template; else leave it alone."""
+    """Implement PromQL's ``label_replace``: set ``target`` from the template if ``pattern`` matches all of ``source``."""
     compiled = Pattern.compile(pattern)
     out: list[Sample] = []
     for labels, value in samples:

@@ -12,17 +12,18 @@ _DURATIONS: Final = ("interval", "range", "window")
 
 
 def variables_in(text: str) -> tuple[str, ...]:
-    """The variables in a label value or in any other text. ``$1`` and an escaped ``\\$`` are not variables."""
+    """Return the Grafana variables in a label value or other text. ``$1`` and an escaped dollar sign do not count."""
     return tuple(dict.fromkeys(_VARIABLE.findall(text)))
 
 
 def grafana_variables(query: str, *, in_strings: bool) -> tuple[str, ...]:
-    """The variables in the text of a query, ignoring comments."""
+    """Return the Grafana variables in a query, ignoring comments, and also string literals unless ``in_strings``."""
     ignored = {"comment"} if in_strings else {"comment", "string", "raw"}
     return variables_in("".join(" " if piece.lastgroup in ignored else piece[0] for piece in PIECE.finditer(query)))
 
 
 def replacement_hint(variable: str) -> str:
+    """Return advice on what to write instead of a Grafana variable, based on its name."""
     name = variable.lower().strip("${}[]")
     if not any(word in name for word in _DURATIONS):
         return "replace it with its value"

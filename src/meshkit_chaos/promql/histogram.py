@@ -14,14 +14,14 @@ from meshkit_chaos.promql.series import Labels, label
 from meshkit_chaos.promql.value import Sample
 
 _BOUND: Final = re.compile(r"[+-]?(?:(?:\d+\.?\d*|\.\d+)(?:e[+-]?\d+)?|inf|infinity)", re.IGNORECASE)
-_NOISE: Final = 1e-12  # relative difference between neighbours that is rounding, not a decrease
+_NOISE: Final = 1e-12  # relative, between adjacent bucket counts
 
 Buckets = list[tuple[float, float]]
-"""Upper bound and cumulative count, by rising bound."""
+"""Pairs of upper bound and cumulative count, in ascending order of bound."""
 
 
 def histogram_quantile(q: float, samples: Iterable[Sample], *, above: Callable[[float], float] = float) -> list[Sample]:
-    """One quantile for each set of buckets. Samples without a numeric ``le`` are not buckets and are left out.
+    """Return one quantile for each histogram. Samples without a numeric ``le`` label are ignored.
 
     ``above`` maps the highest finite bound to the result for a quantile in the ``+Inf`` bucket. Prometheus returns the bound.
     """
@@ -34,10 +34,10 @@ def histogram_quantile(q: float, samples: Iterable[Sample], *, above: Callable[[
 
 
 def bucket_quantile(q: float, buckets: Buckets, *, above: Callable[[float], float] = float) -> float:
-    """Interpolate linearly in the bucket that holds the rank; the lowest bucket starts at 0.
+    """Return a histogram's ``q``-quantile by linear interpolation within its bucket. The lowest bucket starts at 0.
 
-    NaN without a ``+Inf`` bucket, without observations, or with fewer than two buckets. A NaN count gives NaN as well, where
-    Prometheus gives the highest bound: counts that are unknown are no evidence for a quantile.
+    The result is NaN without a ``+Inf`` bucket, without observations, or with fewer than two buckets. A NaN count also gives
+    NaN, whereas Prometheus gives the highest bound: unknown counts are no evidence for a quantile.
     """
     if math.isnan(q):
         return math.nan
@@ -61,7 +61,7 @@ def bucket_quantile(q: float, buckets: Buckets, *, above: Callable[[float], floa
 
 
 def _merged(buckets: Buckets) -> Buckets:
-    """Buckets whose bounds are one number in two spellings (``1`` and ``1.0``) are one bucket."""
+    """Sort buckets, and merge those whose bounds are the same number (``1`` and ``1.0``)."""
     counts: dict[float, float] = {}
     for bound, count in sorted(buckets, key=lambda bucket: bucket[0]):
         counts[bound] = counts.get(bound, 0.0) + count
@@ -69,7 +69,7 @@ def _merged(buckets: Buckets) -> Buckets:
 
 
 def _rising(buckets: Buckets) -> Buckets:
-    """Buckets are scraped one by one and divided, so a count may seem to fall; it is held at the count before it."""
+    """Raise each bucket count to at least the previous one. Non-atomic scrapes and rounding can make counts fall."""
     out: Buckets = []
     for bound, count in buckets:
         if out and (count < out[-1][1] or _nearly(count, out[-1][1])):

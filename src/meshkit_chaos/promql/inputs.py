@@ -1,9 +1,7 @@
-"""What a query reads, and who exports it: so that one series which is missing is not overlooked behind the others.
+"""The metrics that a query needs from each member, so that one missing series is not hidden by the others.
 
-Takes a query, a ``Storage`` and an instant; gives which member exports which of its metrics, and, against what was exported
-before, what is gone. An aggregation skips a series that is not there, as Prometheus has it: ``min(x)`` of two members looks
-like one of three. What measures presence itself (``absent``, ``count(x)``, the right side of ``unless``) needs no watching.
-Refuses nothing.
+As in Prometheus, an aggregation skips a missing series: ``min(x)`` over two members looks the same as over three. Expressions
+that measure presence themselves (``absent``, ``count(x)``, the right side of ``unless``) need no such check.
 """
 
 from __future__ import annotations
@@ -21,7 +19,7 @@ from meshkit_chaos.promql.settings import EvaluationSettings
 from meshkit_chaos.promql.syntax import Aggregation, Binary, Call, Node, Query, Selector, children
 
 Export = tuple[str, str]
-"""A metric, and the member that exports it."""
+"""A metric name and the member that exports it."""
 
 _OF_COUNTERS: Final = frozenset({"rate", "increase", "irate", "resets"})
 COUNTER_ENDINGS: Final = ("_total", "_count", "_sum", "_bucket")
@@ -31,9 +29,9 @@ _VALUELESS_AGGREGATIONS: Final = frozenset({"count", "group"})
 
 
 class Inputs:
-    """The metrics that a query needs from every member that has them, with those among them that are counters.
+    """The metrics that a query needs from every member that exports them, and which of them are counters.
 
-    Counters are often created with their first event: a process that was started anew may rightly have none.
+    Counters are often created with their first event, so a restarted process may legitimately lack them.
     """
 
     def __init__(self, query: Query, view: LabelView = AS_STORED) -> None:
@@ -45,7 +43,7 @@ class Inputs:
         self.counters = frozenset(name for name in self._metrics if name in rated or name.endswith(COUNTER_ENDINGS))
 
     def exported(self, storage: Storage, at_ns: int, settings: EvaluationSettings) -> frozenset[Export]:
-        """Who exports what at an instant. A metric counts with any labels: those of a member's may come and go."""
+        """Return the (metric, member) pairs that are exported at a time. Any series counts, because labels come and go."""
         found: set[Export] = set()
         for exports in self._exports:
             found |= exports.at(storage, at_ns, settings)
@@ -55,7 +53,7 @@ class Inputs:
         return frozenset(found)
 
     def unbroken(self, storage: Storage, until_ns: int, settings: EvaluationSettings) -> bool:
-        """Whether no series ever goes once it was there: a quick look that spares a slow one at every instant."""
+        """Return whether no series disappears before ``until_ns``. This quick check can save one in every round."""
         several = (series for metric in self._metrics for series in storage.named(metric))
         return not self._nameless and all(
             series.times[-1] > until_ns - settings.lookback_ns and not any(map(math.isnan, series.values)) for series in several
@@ -69,9 +67,9 @@ class Inputs:
         held: Collection[str],
         restarted: Collection[str],
     ) -> str:
-        """What of ``expected`` is not there, in a sentence; empty where nothing is.
+        """Describe the expected (metric, member) pairs that are no longer exported; empty if none is missing.
 
-        ``held``: members of which a fault makes absence a fact; ``restarted``: those whose counters may begin anew.
+        Members that a fault has made ``unavailable`` are exempt, and so are the counters of ``restarted`` members.
         """
         missing = sorted(
             (metric, member)
@@ -85,6 +83,7 @@ class Inputs:
 
 
 def _exports(metric: str, storage: Storage, at_ns: int, settings: EvaluationSettings) -> set[Export]:
+    """Return a (metric, member) pair for each member that exports the metric at a time."""
     found: set[Export] = set()
     for series in storage.named(metric):
         export = (metric, label(series.labels, "member"))
@@ -94,11 +93,12 @@ def _exports(metric: str, storage: Storage, at_ns: int, settings: EvaluationSett
 
 
 def valueless(query: Query) -> frozenset[int]:
-    """The selectors, by ``id``, of which only the presence is read: that they are not a number does not matter there."""
+    """Return the ``id`` of each selector whose values the query ignores, so that a NaN in it does not matter."""
     return frozenset(id(node) for node in _valueless(query.root))
 
 
 def _valueless(node: Node) -> Iterator[Node]:
+    """Yield the selectors that are used only for the presence of their series, as in ``count(x)``."""
     match node:
         case Call() if node.function in _VALUELESS_CALLS:
             yield from (arg for arg in node.args if isinstance(arg, Selector))
@@ -111,7 +111,7 @@ def _valueless(node: Node) -> Iterator[Node]:
 
 
 def _needed(node: Node) -> Iterator[Selector]:
-    """The selectors whose absence would go unnoticed."""
+    """Yield the selectors whose missing series the query itself would not notice."""
     match node:
         case Selector():
             yield node
@@ -127,6 +127,7 @@ def _needed(node: Node) -> Iterator[Selector]:
 
 
 def _counters(node: Node) -> Iterator[Selector]:
+    """Yield the selectors that are arguments of counter functions such as ``rate``."""
     if isinstance(node, Call) and node.function in _OF_COUNTERS:
         yield from (arg for arg in node.args if isinstance(arg, Selector))
     for child in children(node):

@@ -1,4 +1,4 @@
-"""The labels that a query sees: those a Prometheus would have stored, rather than those in the record.
+"""Translation of recorded labels to those that a query would see in Prometheus.
 
 Every recorded series has a ``member`` label, which Prometheus does not add, and a target's own ``member`` label is recorded as
 ``exported_member``. Direct scrapes record no ``job``, and record the member's name as ``instance``. The translation happens
@@ -23,10 +23,10 @@ RECORDED_LABELS: Final = frozenset({MEMBER, EXPORTED_MEMBER})
 
 
 class ScrapeConfig(Struct, frozen=True, kw_only=True):
-    """How the members were scraped.
+    """The target labels with which the members were scraped.
 
-    ``member_label`` identifies a member in the source. ``jobs`` and ``addresses`` (host and port) are by member name, and are
-    empty behind a Prometheus, which has added its own ``job`` and ``instance``.
+    ``member_label`` identifies a member in the source. ``jobs`` and ``addresses`` (host and port) are keyed by member name.
+    They are empty behind a Prometheus, which has added its own ``job`` and ``instance``.
     """
 
     member_label: str = "instance"
@@ -35,24 +35,28 @@ class ScrapeConfig(Struct, frozen=True, kw_only=True):
 
 
 class LabelView:
-    """Shows labels as they are stored. ``adds_job``: the value of ``job`` comes from the environment file."""
+    """A translation from stored labels to those that a query sees. This base class leaves them unchanged.
+
+    ``adds_job`` is true if the value of ``job`` comes from the environment file.
+    """
 
     adds_job = False
 
     def shown(self, stored: Labels) -> Labels:
-        """The labels that the query sees. PromQL treats an empty value as absent."""
+        """Return the labels that the query sees. PromQL treats an empty value as absent."""
         return tuple(pair for pair in stored if pair[1])
 
     def values(self, stored: Labels, name: str) -> tuple[str, ...]:
-        """Every value by which a matcher on this label can select the series."""
+        """Return every value by which a matcher on the label ``name`` can select the series."""
         return (label(stored, name),)
 
     def accepts(self, matcher: Matcher, stored: Labels) -> bool:
-        """Whether a series passes a matcher. A negative matcher rejects a series under any of its values."""
+        """Return whether a series passes a matcher. A negative matcher rejects a series by any of its values."""
         verdicts = map(matcher.matches, self.values(stored, matcher.name))
         return any(verdicts) if matcher.op in {"=", "=~"} else all(verdicts)
 
     def selects(self, selector: Selector, stored: Labels) -> bool:
+        """Return whether a selector matches the series with these stored labels."""
         named = selector.metric in {"", label(stored, "__name__")}
         return named and all(self.accepts(matcher, stored) for matcher in selector.matchers)
 
@@ -61,7 +65,7 @@ AS_STORED: Final = LabelView()
 
 
 class PrometheusView(LabelView):
-    """Shows one query the labels that it would see in Prometheus, and ``member`` only if the query asks for it."""
+    """A view that shows one query the labels it would see in Prometheus, and ``member`` only if the query uses it."""
 
     def __init__(self, query: Query, config: ScrapeConfig) -> None:
         self._config = config
@@ -78,7 +82,7 @@ class PrometheusView(LabelView):
         ]
 
     def shown(self, stored: Labels) -> Labels:
-        """The labels that the query sees."""
+        """Return the labels that the query would see in Prometheus."""
         labels = dict(super().shown(stored))
         member = labels.get(MEMBER, "")
         if member in self._config.jobs and "instance" in labels:
@@ -91,7 +95,10 @@ class PrometheusView(LabelView):
         return tuple(sorted(labels.items()))
 
     def _add_target_labels(self, labels: dict[str, str], member: str) -> None:
-        """A target's own ``job`` stays, as with ``honor_labels``, unless the query expects it as ``exported_job``."""
+        """Add ``job`` and ``instance`` to ``labels`` as Prometheus would, if the query depends on them.
+
+        A target's own ``job`` stays, as with ``honor_labels``, unless the query expects it as ``exported_job``.
+        """
         if "job" in labels and "exported_job" in self._named:
             labels["exported_job"] = labels.pop("job")
         if not self._named.isdisjoint(("job", "exported_job")):
@@ -101,7 +108,7 @@ class PrometheusView(LabelView):
             labels["instance"] = address
 
     def values(self, stored: Labels, name: str) -> tuple[str, ...]:
-        """Every value by which a matcher on this label can select the series."""
+        """Return every value by which a matcher on the label ``name`` can select the series, including aliases."""
         shown, member = label(self.shown(stored), name), label(stored, MEMBER)
         aliases: tuple[str, ...] = ()
         if name == MEMBER == self._config.member_label:

@@ -1,4 +1,4 @@
-"""Label sets: projections, and the check that a result's are distinct."""
+"""Operations on label sets, and the check that a result has no duplicate label sets."""
 
 from __future__ import annotations
 
@@ -18,18 +18,18 @@ def only(labels: Labels, names: Collection[str]) -> Labels:
 
 
 def without(labels: Labels, names: Collection[str]) -> Labels:
-    """All but the given labels and the metric name."""
+    """Return the label set without the named labels and without the metric name."""
     return tuple(pair for pair in labels if pair[0] not in names and pair[0] != "__name__")
 
 
 def replaced(labels: Labels, name: str, value: str) -> Labels:
-    """Set one label; the empty value takes it away."""
+    """Return the label set with ``name`` set to ``value``. An empty value removes the label."""
     rest = [pair for pair in labels if pair[0] != name]
     return tuple(sorted([*rest, (name, value)])) if value else tuple(rest)
 
 
 def distinct(samples: Iterable[Sample], what: str) -> list[Sample]:
-    """Give the samples, or raise EvaluationError where two have one label set."""
+    """Return the samples as a list. Raises EvaluationError, naming ``operation``, if two have the same labels."""
     out: list[Sample] = []
     seen: set[Labels] = set()
     for sample in samples:

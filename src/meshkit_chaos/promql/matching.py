@@ -1,6 +1,6 @@
-"""Operators between two values: scalars, a vector and a scalar, two vectors matched by their labels.
+"""PromQL's binary operators: between scalars, between a vector and a scalar, and between matched vectors.
 
-Refuses ambiguous matching with an EvaluationError that shows both label sets.
+Ambiguous matching raises an EvaluationError that shows both label sets.
 """
 
 from __future__ import annotations
@@ -16,13 +16,14 @@ from meshkit_chaos.promql.value import Sample, show
 
 
 def scalar_operation(op: str, left: float, right: float) -> float:
+    """Apply an arithmetic or comparison operator to two scalars. A comparison returns 1 or 0."""
     if op in COMPARISONS:
         return 1.0 if COMPARE[op](left, right) else 0.0
     return ARITHMETIC[op](left, right)
 
 
 def with_scalar(node: Binary, samples: Sequence[Sample], number: float, *, vector_left: bool) -> list[Sample]:
-    """A vector against a number. A comparison that filters keeps the vector's value and name, whichever side it is on."""
+    """Apply an operator to a vector and a scalar. A filtering comparison keeps the vector's values and names."""
     out: list[Sample] = []
     for labels, value in samples:
         left, right = (value, number) if vector_left else (number, value)
@@ -36,12 +37,14 @@ def with_scalar(node: Binary, samples: Sequence[Sample], number: float, *, vecto
 
 
 def signature_of(matching: Matching) -> Callable[[Labels], Labels]:
+    """Return a function that reduces a label set to the labels that ``on`` or ``ignoring`` matches by."""
     if matching.on:
         return lambda labels: only(labels, matching.labels)
     return lambda labels: without(labels, matching.labels)
 
 
 def set_operation(node: Binary, left: Sequence[Sample], right: Sequence[Sample]) -> list[Sample]:
+    """Apply ``and``, ``or`` or ``unless`` to two vectors."""
     signature = signature_of(node.matching)
     if node.op == "or":
         taken = {signature(sample.labels) for sample in left}
@@ -51,9 +54,12 @@ def set_operation(node: Binary, left: Sequence[Sample], right: Sequence[Sample])
 
 
 def vector_operation(node: Binary, left: Sequence[Sample], right: Sequence[Sample]) -> list[Sample]:
-    """Match each sample of the 'many' side (one-to-one: the left) with the one sample of the other side."""
+    """Apply an arithmetic or comparison operator to the matching samples of two vectors.
+
+    Each sample of the "many" side (the left for one-to-one) is paired with one sample of the other side.
+    """
     if not left or not right:
-        return []  # before ambiguity is looked for, as Prometheus has it
+        return []  # Prometheus skips the ambiguity check too
     matching = node.matching
     swapped = matching.cardinality == "one-to-many"
     many, one = (right, left) if swapped else (left, right)
@@ -76,6 +82,7 @@ def vector_operation(node: Binary, left: Sequence[Sample], right: Sequence[Sampl
 
 
 def _partners(node: Binary, one: Sequence[Sample], signature: Callable[[Labels], Labels]) -> dict[Labels, Sample]:
+    """Index the "one" side of a vector match by its matching labels. Raises EvaluationError for duplicates."""
     partners: dict[Labels, Sample] = {}
     for sample in one:
         match = signature(sample.labels)
@@ -90,7 +97,7 @@ def _partners(node: Binary, one: Sequence[Sample], signature: Callable[[Labels],
 
 
 def _value(node: Binary, many: float, one: float, *, swapped: bool) -> float | None:
-    """None where a comparison filters the pair out."""
+    """Apply the operator to a matched pair of values; None if a comparison filters the pair out."""
     left, right = (one, many) if swapped else (many, one)
     if node.op not in COMPARISONS:
         return ARITHMETIC[node.op](left, right)
@@ -101,6 +108,7 @@ def _value(node: Binary, many: float, one: float, *, swapped: bool) -> float | N
 
 
 def _result_labels(node: Binary, many: Labels, one: Labels) -> Labels:
+    """Return the labels of a binary operation's result for a matched pair of series."""
     matching = node.matching
     labels = many if node.op in COMPARISONS else without_name(many)
     if matching.cardinality == "one-to-one":
@@ -114,7 +122,10 @@ def _result_labels(node: Binary, many: Labels, one: Labels) -> Labels:
 
 
 def _refuse_second(node: Binary, used: dict[Labels, Labels], result: Labels, source: Labels) -> None:
-    """One-to-one: a match group may be used once. Many-to-one: each result once."""
+    """Record a match in ``used``, and raise EvaluationError if it is a duplicate.
+
+    One-to-one matching may use each match group once. Many-to-one matching may produce each result once.
+    """
     key = () if node.matching.cardinality == "one-to-one" else result
     if key in used:
         advice = (

@@ -1,7 +1,6 @@
-"""Where values of an evaluation came from: which series became which result, and which part of a query made a value.
+"""Tracking of which series and subexpression produced each result, for collision checks and error messages.
 
-Takes the nodes of a query and label sets; gives words for messages. Refuses a result that two series would share, with an
-EvaluationError that shows both.
+A result that two series would share raises an EvaluationError that shows both.
 """
 
 from __future__ import annotations
@@ -13,16 +12,16 @@ from meshkit_chaos.promql.value import show
 
 
 class Origins:
-    """Which series each result of an expression came from, over all the steps at which the expression is evaluated.
+    """The source series of each result of an expression, across all steps at which the expression is evaluated.
 
-    Keyed by the node itself and not by what it says: the same text in another place has steps of its own.
+    Entries are keyed by node identity, because the same text elsewhere in the query has its own steps.
     """
 
     def __init__(self) -> None:
         self._known: dict[int, dict[Labels, Labels]] = {}
 
     def refuse_second(self, node: Node, result: Labels, source: Labels, what: str) -> None:
-        """Raise EvaluationError where ``result`` came from another series before, at this step or an earlier one."""
+        """Raise EvaluationError if a different series has already produced ``result``, at this or an earlier step."""
         before = self._known.setdefault(id(node), {}).setdefault(result, source)
         if before != source:
             raise EvaluationError(
@@ -32,7 +31,7 @@ class Origins:
 
 
 def origin_of(node: Node) -> str:
-    """Where in a query a value came up: nothing for a selector, which its labels name."""
+    """Return a message suffix that names the operation that produced a value; empty for a selector."""
     match node:
         case Selector():
             return ""

@@ -1,7 +1,7 @@
-"""Text to a checked ``Query``.
+"""Parsing of PromQL text into a validated, immutable ``Query``.
 
-Takes PromQL; gives frozen values. Refuses, with a ``PromQLError``, what is not PromQL or has no instant value, and, with an
-``UnsupportedPromQL`` that names the construct, everything outside the subset. Nothing is approximated.
+Text that is not PromQL, or that has no instant value, raises ``PromQLError``. A construct outside the supported subset raises
+``UnsupportedPromQL``. Nothing is approximated.
 """
 
 from __future__ import annotations
@@ -56,9 +56,9 @@ _CARDINALITY: Final[dict[str, Cardinality]] = {
 _MATCH_OPS: Final[dict[str, MatchOp]] = {"Equal": "=", "NotEqual": "!=", "Re": "=~", "NotRe": "!~"}
 
 
-@lru_cache(maxsize=1024)  # lint, plan, engine and judge each ask for the same few
+@lru_cache(maxsize=1024)  # the same few queries are parsed repeatedly
 def parse(text: str) -> Query:
-    """Read a query of the subset. Raises PromQLError or UnsupportedPromQL."""
+    """Parse a PromQL query of the supported subset. Raises PromQLError or UnsupportedPromQL."""
     try:
         return _parsed(text)
     except PromQLError as problem:
@@ -69,6 +69,7 @@ def parse(text: str) -> Query:
 
 
 def _parsed(text: str) -> Query:
+    """Parse a query with the parser library, convert its tree, and check its result type and subquery steps."""
     prepared = prepare(text)
     try:
         tree = library.parse(prepared)
@@ -84,6 +85,7 @@ def _parsed(text: str) -> Query:
 
 
 def _explained(message: str) -> PromQLError:
+    """Convert an error message of the parser library to a ``PromQLError`` with a helpful hint."""
     if found := _UNKNOWN_FUNCTION.search(message):
         name = found[1]
         if hint := function_hint(name):
@@ -100,7 +102,10 @@ def _explained(message: str) -> PromQLError:
 
 
 def _bad_pattern(text: str) -> PromQLError:
-    """The library's own pattern engine is not RE2; what it refuses is explained by the reader that is."""
+    """Return the error for a regular expression that the parser library rejected.
+
+    The library's engine is not RE2, so the pattern is compiled as RE2 to get an accurate message.
+    """
     try:
         Pattern.compile(text)
     except PatternError as problem:
@@ -109,6 +114,7 @@ def _bad_pattern(text: str) -> PromQLError:
 
 
 def _node(tree: Any) -> Node:
+    """Convert a node of the parser library to a ``Node``. Raises UnsupportedPromQL for an unknown type."""
     read = _READERS.get(type(tree))
     if read is None:
         raise UnsupportedPromQL(f"the construct {type(tree).__name__}", "rewrite it with plain selectors and functions")
@@ -120,11 +126,13 @@ def _ns(span: timedelta) -> int:
 
 
 def _refuse_at(tree: Any) -> None:
+    """Raise UnsupportedPromQL if a selector or subquery has the ``@`` modifier."""
     if tree.at is not None:
         raise UnsupportedPromQL(f"the @ modifier in {tree}", "indicators are always evaluated at the current time; use offset")
 
 
 def _selector(tree: Any, *, range_ns: int | None) -> Selector:
+    """Convert a selector of the parser library to a ``Selector``."""
     _refuse_at(tree)
     if tree.matchers.or_matchers:
         raise UnsupportedPromQL(f"'or' between matchers in {tree}", 'use a regular expression such as {a=~"b|c"}')
@@ -140,7 +148,7 @@ def _selector(tree: Any, *, range_ns: int | None) -> Selector:
 
 
 def _offset(tree: Any) -> int:
-    """How far back is looked. What comes after the instant that is asked about is never evidence of it."""
+    """Return a node's offset in ns. Raises UnsupportedPromQL if it is negative, which would read future samples."""
     offset = _ns(tree.offset) if tree.offset is not None else 0
     if offset < 0:
         raise UnsupportedPromQL(f"a negative offset in {tree}", "it would read future samples; remove it, or remove the '-'")
@@ -148,6 +156,7 @@ def _offset(tree: Any) -> int:
 
 
 def _matcher(found: Any) -> Matcher:
+    """Convert a label matcher of the parser library to a ``Matcher``, and compile its regular expression."""
     op = _MATCH_OPS[str(found.op).rpartition(".")[2]]
     if op in {"=", "!="}:
         return Matcher(found.name, op, found.value)
@@ -158,12 +167,14 @@ def _matcher(found: Any) -> Matcher:
 
 
 def _subquery(tree: Any) -> Subquery:
+    """Convert a subquery of the parser library to a ``Subquery``."""
     _refuse_at(tree)
     step = _ns(tree.step) if tree.step is not None else None
     return Subquery(_node(tree.expr), _ns(tree.range), step, _offset(tree))
 
 
 def _binary(tree: Any) -> Binary:
+    """Convert a binary expression of the parser library to a ``Binary``. Raises UnsupportedPromQL."""
     op = str(tree.op)
     if op not in ARITHMETIC | COMPARISONS | SET_OPERATORS:
         raise UnsupportedPromQL(f"the operator {op}", operator_hint())
@@ -181,6 +192,7 @@ def _binary(tree: Any) -> Binary:
 
 
 def _aggregation(tree: Any) -> Aggregation:
+    """Convert an aggregation of the parser library to an ``Aggregation``. Raises UnsupportedPromQL."""
     op = str(tree.op)
     if op not in AGGREGATIONS:
         raise UnsupportedPromQL(f"the aggregation {op}()", aggregation_hint())
@@ -195,6 +207,7 @@ def _aggregation(tree: Any) -> Aggregation:
 
 
 def _call(tree: Any) -> Call:
+    """Convert a function call of the parser library to a ``Call``, and validate its name and label arguments."""
     name = cast("str", tree.func.name)
     if name not in FUNCTIONS:
         raise UnsupportedPromQL(f"the function {name}()", function_hint(name))
@@ -210,16 +223,19 @@ def _call(tree: Any) -> Call:
 
 
 def _texts(call: Call) -> list[str]:
+    """Return the value of each string argument of a call, and "" for every other argument."""
     return [arg.value if isinstance(arg, Text) else "" for arg in call.args]
 
 
 def _check_labels(function: str, target: str, *sources: str) -> None:
+    """Raise PromQLError if a label that the function writes or reads has an invalid name."""
     for what, label in (("writes to", target), *(("reads", source) for source in sources)):
         if not _LABEL.fullmatch(label):
             raise PromQLError(f"{function}() {what} {label!r}, expected a label name")
 
 
 def _check_label_replace(call: Call) -> None:
+    """Raise PromQLError if a ``label_replace`` call has an invalid target label or regular expression."""
     _, target, _, _, pattern = _texts(call)
     _check_labels("label_replace", target)
     try:
@@ -243,9 +259,9 @@ _READERS: Final[dict[type, Callable[[Any], Node]]] = {
 
 
 def _refuse_steps(node: Node, *, outer: int, span_ns: int) -> None:
-    """Refuse subqueries whose steps multiply beyond what a range query may have: they would look like a hang.
+    """Raise PromQLError if nested subqueries have more steps than a range query may, which would look like a hang.
 
-    ``outer``: how often the node is evaluated; ``span_ns``: over how long a time, all of which a subquery in it steps through.
+    ``outer`` is how often the node is evaluated, and ``span_ns`` is the time span that a subquery inside it steps through.
     """
     if isinstance(node, Subquery):
         span_ns += node.range_ns

@@ -1,8 +1,8 @@
-"""Change over time: rate, increase, delta, irate, idelta, deriv, predict_linear.
+"""PromQL's functions of change over time: rate, increase, delta, irate, idelta, deriv and predict_linear.
 
-Each takes a window and gives a number per second (increase, delta, idelta: per range), or None where there are too few samples.
-Extrapolation is that of Prometheus: towards the range's ends where samples lie close to them (1.1 of their mean spacing), by
-half a spacing where they do not, and never beyond the instant at which a counter would have been zero.
+Each takes a window and returns a number per second (per range for increase, delta and idelta), or None if there are too few
+samples. Extrapolation follows Prometheus: to the ends of the range if samples lie within 1.1 mean spacings of them, by half a
+spacing otherwise, and never beyond the time at which a counter would have been zero.
 """
 
 from __future__ import annotations
@@ -17,10 +17,14 @@ from meshkit_chaos.promql.settings import EvaluationSettings
 from meshkit_chaos.promql.window import Window
 
 _SECOND: Final = 10**9
-_NEAR: Final = 1.1  # a sample this many mean spacings from the range's end still counts as reaching it
+_NEAR: Final = 1.1  # in mean spacings from the range's end
 
 
 def _extrapolated(window: Window, settings: EvaluationSettings, *, counter: bool) -> float | None:
+    """Return the change over a window, extrapolated as in Prometheus; None with fewer than two samples.
+
+    With ``counter``, a decrease is treated as a counter reset.
+    """
     times, values = window.times, window.values
     if len(times) < 2:
         return None
@@ -35,7 +39,7 @@ def _extrapolated(window: Window, settings: EvaluationSettings, *, counter: bool
     to_end = (window.end_ns - times[-1]) / _SECOND
     to_zero = sampled * (values[0] / result) if counter and result > 0 and values[0] >= 0 else math.inf
     if settings.closed:
-        # Version 2 looks for the zero point first, so that a far start may come near through it.
+        # Prometheus 2 applies the zero point first, which can bring a distant start within the threshold.
         to_start = min(to_start, to_zero)
         to_start = to_start if to_start < spacing * _NEAR else spacing / 2
     else:
@@ -46,19 +50,23 @@ def _extrapolated(window: Window, settings: EvaluationSettings, *, counter: bool
 
 
 def _rate(window: Window, settings: EvaluationSettings) -> float | None:
+    """Implement PromQL's ``rate``: a counter's average increase per second."""
     increase = _extrapolated(window, settings, counter=True)
     return None if increase is None else increase / ((window.end_ns - window.start_ns) / _SECOND)
 
 
 def _increase(window: Window, settings: EvaluationSettings) -> float | None:
+    """Implement PromQL's ``increase``: a counter's increase over the range."""
     return _extrapolated(window, settings, counter=True)
 
 
 def _delta(window: Window, settings: EvaluationSettings) -> float | None:
+    """Implement PromQL's ``delta``: a gauge's change over the range."""
     return _extrapolated(window, settings, counter=False)
 
 
 def _irate(window: Window, _: EvaluationSettings) -> float | None:
+    """Implement PromQL's ``irate``: a counter's increase per second between its last two samples."""
     if len(window.times) < 2:
         return None
     before, now = window.values[-2:]
@@ -66,16 +74,18 @@ def _irate(window: Window, _: EvaluationSettings) -> float | None:
 
 
 def _idelta(window: Window, _: EvaluationSettings) -> float | None:
+    """Implement PromQL's ``idelta``: the difference between the last two samples."""
     return None if len(window.times) < 2 else window.values[-1] - window.values[-2]
 
 
 def _deriv(window: Window, _: EvaluationSettings) -> float | None:
-    # Times are taken from the first sample, to keep their squares exact.
+    """Implement PromQL's ``deriv``: the slope per second of the least-squares line."""
+    # Times are relative to the first sample, to keep their squares exact.
     return _regression(window, window.times[0])[0] if len(window.values) > 1 else None
 
 
 def predict_linear(window: Window, at_ns: int, seconds: float) -> float | None:
-    """The value of the least-squares line ``seconds`` after the evaluation time."""
+    """Return the value of the least-squares line ``seconds`` after the evaluation time."""
     if len(window.values) < 2:
         return None
     slope, intercept = _regression(window, at_ns)
@@ -83,7 +93,7 @@ def predict_linear(window: Window, at_ns: int, seconds: float) -> float | None:
 
 
 def _regression(window: Window, origin_ns: int) -> tuple[float, float]:
-    """The slope of the least-squares line, and its value at ``origin_ns``."""
+    """Return the slope of the least-squares line, and its value at ``origin_ns``."""
     values = window.values
     if all(value == values[0] for value in values):
         return (math.nan, math.nan) if math.isinf(values[0]) else (0.0, values[0])

@@ -1,4 +1,4 @@
-"""How the timestamps that a target puts on its own samples are recorded.
+"""Storage of the timestamps that a target puts on its own samples.
 
 A sample is stored at the time of its scrape. If it carries a timestamp, a companion series stores its age at that time, in
 seconds. The companion's labels have a prefix, so that no label matcher of a user's query selects it.
@@ -20,17 +20,18 @@ _PREFIX: Final = "__of_"
 
 @lru_cache(maxsize=65_536)
 def age_labels(labels: Labels) -> Labels:
-    """The labels of the companion of the series ``labels``."""
+    """Return the labels of the companion series that stores the sample age of the series ``labels``."""
     return labels_of(_AGE, {f"{_PREFIX}{name}": value for name, value in labels})
 
 
 @lru_cache(maxsize=65_536)
 def _original(companion: Labels) -> Labels:
+    """Return the labels of the series whose sample age a companion series stores."""
     return tuple((name.removeprefix(_PREFIX), value) for name, value in companion if name.startswith(_PREFIX))
 
 
 def own_timestamps(storage: Storage, at_ns: int, settings: EvaluationSettings) -> Iterator[tuple[Labels, int]]:
-    """Every series whose newest sample at ``at_ns`` carried a timestamp, with that timestamp on the storage's clock."""
+    """Yield each series whose newest sample at ``at_ns`` had its own timestamp, with that time on the storage's clock."""
     for companion in storage.named(_AGE):
         if (newest := latest(companion, at_ns, settings)) is not None:
             yield _original(companion.labels), newest[0] - round(newest[1] * 10**9)

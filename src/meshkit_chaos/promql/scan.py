@@ -1,7 +1,7 @@
-"""Look over a query's text before the parser sees it, and put raw strings into the form that the parser reads rightly.
+"""Preprocessing of query text for the parser library: size limits, comments and raw strings.
 
-Refuses text that is too long or nests too deeply: the parser library recurses in native code, where a deep expression would end
-the whole process instead of raising.
+Text that is too long or too deeply nested is rejected. The library recurses in native code, where a deep expression would crash
+the process instead of raising.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ _BYTE_ESCAPE: Final = re.compile(r"(?<!\\)(?:\\\\)*\\(?:x[89a-fA-F]|[23][0-7])")
 
 
 def prepare(text: str) -> str:
-    """Give the text with raw strings quoted and comments gone. Raises PromQLError."""
+    """Check a query's size limits, quote its raw strings and remove its comments. Raises PromQLError."""
     if len(text) > LONGEST:
         raise PromQLError(f"the query has {len(text)} characters; expected at most {LONGEST:,}")
     out: list[str] = []
@@ -51,6 +51,7 @@ def prepare(text: str) -> str:
 
 
 def _rewrite(what: str | None, found: str) -> str:
+    """Turn a raw string into a quoted one, and a comment into a space. Raises UnsupportedPromQL for byte escapes."""
     if what == "string" and _BYTE_ESCAPE.search(found):
         raise UnsupportedPromQL(f"the byte escape in {found}", "write the character itself, or \\u00e9")
     if what == "raw":

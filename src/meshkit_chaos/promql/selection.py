@@ -1,4 +1,4 @@
-"""From storage to samples: which series a selector means, its value at an instant, its samples in a range."""
+"""Selection of series and samples from storage: by selector, at an instant, and in a range."""
 
 from __future__ import annotations
 
@@ -16,10 +16,10 @@ from meshkit_chaos.promql.window import Window
 
 
 class Selection:
-    """Which series a selector means. Remembers its answer by label set, for storages whose series grow from round to round.
+    """The series that a selector matches, cached by label set for storages that grow from round to round.
 
-    A tuple cannot change, so for the same tuple the whole answer is remembered. ``only``: a further condition.
-    Label sets are returned as ``view`` shows them; the stored labels are those of the series itself.
+    If the storage returns the same tuple again, the whole result is reused. ``only`` is an additional filter. Label sets are
+    returned as ``view`` shows them, and the stored labels remain available on each series.
     """
 
     def __init__(
@@ -32,6 +32,7 @@ class Selection:
         self._newest = UntilChanged(selector.metric, self._read_newest)
 
     def of(self, storage: Storage) -> list[tuple[Labels, SeriesLike]]:
+        """Return the series in the storage that the selector matches, each with the labels that the query sees."""
         found = storage.named(self._selector.metric)
         if found is self._asked and isinstance(found, tuple):
             return self._answer
@@ -40,10 +41,14 @@ class Selection:
         return self._answer
 
     def newest(self, storage: Storage, at_ns: int, settings: EvaluationSettings) -> tuple[list[Labels], bytes]:
-        """All that an instant selector reads, for comparing. Values are bits: as numbers, 0 equals -0, and NaN nothing."""
+        """Return the labels and values that the instant selector reads at a time, for use as a cache key.
+
+        The values are raw bytes, because as floats 0 equals -0 and NaN equals nothing.
+        """
         return self._newest.at(storage, at_ns - self._selector.offset_ns, settings)
 
     def _read_newest(self, storage: Storage, at_ns: int, settings: EvaluationSettings) -> tuple[list[Labels], bytes]:
+        """Return the labels and packed newest values of the matching series within the lookback, without the cache."""
         oldest = at_ns - settings.lookback_ns + (0 if settings.closed else 1)
         whose, values = [], []
         for labels, series in self.of(storage):
@@ -54,7 +59,7 @@ class Selection:
         return whose, array("d", values).tobytes()
 
     def _labels(self, raw: Labels) -> Labels | None:
-        """The label set that the query sees, or None if the selector does not select it."""
+        """Return the label set that the query sees, or None if the selector does not match the series."""
         if raw not in self._known:
             wanted = self._view.selects(self._selector, raw) and self._only(raw)
             self._known[raw] = self._view.shown(raw) if wanted else None
@@ -62,7 +67,7 @@ class Selection:
 
 
 def latest(series: SeriesLike, at_ns: int, settings: EvaluationSettings) -> tuple[int, float] | None:
-    """The newest sample not after ``at_ns``; None where it is stale or older than the lookback."""
+    """Return the time and value of the newest sample up to ``at_ns``; None if it is stale or beyond the lookback."""
     index = bisect_right(series.times, at_ns) - 1
     if index < 0:
         return None
@@ -74,7 +79,7 @@ def latest(series: SeriesLike, at_ns: int, settings: EvaluationSettings) -> tupl
 
 
 def window(series: SeriesLike, labels: Labels, *, start_ns: int, end_ns: int, settings: EvaluationSettings) -> Window | None:
-    """The samples of a range without staleness markers; None where there are none."""
+    """Return a series' samples in a range, without staleness markers; None if there are none."""
     first = bisect_right(series.times, start_ns - 1 if settings.closed else start_ns)
     last = bisect_right(series.times, end_ns)
     if first >= last:

@@ -1,4 +1,4 @@
-"""Series as the evaluator reads them, and the staleness marker."""
+"""The series and storage types that the evaluator reads, and Prometheus's staleness marker."""
 
 from __future__ import annotations
 
@@ -16,45 +16,57 @@ STALE: Final[float] = struct.unpack("<d", struct.pack("<Q", _STALE_BITS))[0]
 
 
 def is_stale(value: float) -> bool:
-    """Tell the staleness marker (one particular NaN) from every other value, NaN included."""
+    """Return whether a value is the staleness marker, which is one particular NaN."""
     return value != value and struct.pack("<d", value) == struct.pack("<Q", _STALE_BITS)  # noqa: PLR0124  # NaN test
 
 
 class SeriesLike(Protocol):
-    """One series, oldest sample first. ``times`` are strictly increasing nanoseconds, as long as ``values``."""
+    """A time series, oldest sample first. ``times`` are strictly increasing ns, one for each of the ``values``."""
 
     @property
-    def labels(self) -> Labels: ...
+    def labels(self) -> Labels:
+        """The series' labels, including its metric name."""
+        ...
+
     @property
-    def times(self) -> Sequence[int]: ...
+    def times(self) -> Sequence[int]:
+        """The sample timestamps in ns, strictly increasing."""
+        ...
+
     @property
-    def values(self) -> Sequence[float]: ...
+    def values(self) -> Sequence[float]:
+        """The sample values, in the order of ``times``."""
+        ...
 
 
 class Storage(Protocol):
-    """All series of one metric name (all of them where the name is empty)."""
+    """A store of time series that can be looked up by metric name."""
 
-    def named(self, name: str) -> Sequence[SeriesLike]: ...
+    def named(self, name: str) -> Sequence[SeriesLike]:
+        """Return all series of a metric, or every series if ``name`` is empty."""
+        ...
 
 
 class Series(Struct, frozen=True):
+    """An immutable time series: labels, timestamps in ns, and values."""
+
     labels: Labels
     times: tuple[int, ...]
     values: tuple[float, ...]
 
 
 def labels_of(name: str, labels: Mapping[str, str]) -> Labels:
-    """Put a metric name and labels into their one canonical order."""
+    """Return the sorted label set for a metric name and its labels."""
     return tuple(sorted({**labels, "__name__": name}.items()))
 
 
 def is_rule(name: str) -> bool:
-    """Whether Prometheus reserves a metric name for what rules write."""
+    """Return whether Prometheus reserves a metric name for recording or alerting rules."""
     return ":" in name or name in ("ALERTS", "ALERTS_FOR_STATE")
 
 
 def label(labels: Labels, name: str) -> str:
-    """The value of a label; empty where it is absent, as PromQL has it."""
+    """Return the value of a label, or an empty string if it is absent, as in PromQL."""
     for key, value in labels:
         if key == name:
             return value

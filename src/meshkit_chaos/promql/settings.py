@@ -1,4 +1,4 @@
-"""How a server evaluates, where servers differ."""
+"""The PromQL evaluation settings in which Prometheus servers differ."""
 
 from __future__ import annotations
 
@@ -10,11 +10,13 @@ _SECOND = 10**9
 
 
 class EvaluationSettings(Struct, frozen=True, kw_only=True):
-    """``range_boundaries``: since Prometheus 3 a range, and the lookback, leave out a sample exactly at its start
-    (``left-open``); version 2 takes it in (``closed``) and extrapolates counters towards zero by its older rule.
+    """The server settings that affect how a query is evaluated.
 
-    ``subquery_step_ns`` is the step of ``[5m:]`` (the server's evaluation interval).
-    ``epoch_ns`` is the Unix time of instant 0 of the storage, whose clock is usually monotonic.
+    Since Prometheus 3, ranges and the lookback exclude a sample exactly at their start (``range_boundaries`` is ``left-open``).
+    Version 2 includes it (``closed``), and extrapolates counters towards zero by an older rule.
+
+    ``subquery_step_ns`` is the step of ``[5m:]``, which is the server's evaluation interval. ``epoch_ns`` is the Unix time of
+    time 0 on the storage's clock, which is usually monotonic.
     """
 
     range_boundaries: Literal["left-open", "closed"] = "left-open"
@@ -30,7 +32,9 @@ class EvaluationSettings(Struct, frozen=True, kw_only=True):
 
     @property
     def closed(self) -> bool:
+        """Whether ranges include their start time, as in Prometheus 2."""
         return self.range_boundaries == "closed"
 
     def unix_seconds(self, at_ns: int) -> float:
+        """Convert a time on the storage's clock to Unix seconds."""
         return (at_ns + self.epoch_ns) / _SECOND

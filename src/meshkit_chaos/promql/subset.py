@@ -1,4 +1,4 @@
-"""The documented subset by name, and what to use instead of the rest."""
+"""The supported PromQL functions and aggregations, and alternatives to the unsupported ones."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ _INSTEAD: Final = {
 
 
 def function_hint(name: str) -> str:
-    """What to use instead of a function of Prometheus outside the subset; empty for a name Prometheus does not know."""
+    """Return what to use instead of an unsupported Prometheus function; empty for an unknown name."""
     groups = (
         (_ANGLES, "trigonometric functions are not useful in an indicator"),
         (_NATIVE, "native histograms are not collected; use histogram_quantile() or the _sum and _count series"),
@@ -56,8 +56,10 @@ def function_hint(name: str) -> str:
 
 
 def aggregation_hint() -> str:
+    """Return what to use instead of an unsupported aggregation."""
     return "use topk() or quantile()"
 
 
 def operator_hint() -> str:
+    """Return what to use instead of an unsupported operator."""
     return "use + - * / % ^, a comparison, or and/or/unless"

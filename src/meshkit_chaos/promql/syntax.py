@@ -1,7 +1,7 @@
-"""A query as frozen values: the expression tree of the subset, its selectors and label matchers. Spans are nanoseconds.
+"""The immutable syntax tree of a PromQL query, with its selectors and label matchers. Durations are in ns.
 
-Parentheses are gone (the tree holds the precedence); ``@``, native histograms and everything else outside the subset have no
-node here, so that the evaluator cannot meet them.
+The tree encodes precedence, so it has no parentheses. ``@``, native histograms and other unsupported constructs have no node
+type, so they cannot reach the evaluator.
 """
 
 from __future__ import annotations
@@ -33,6 +33,7 @@ class Matcher:
     pattern: Pattern | None = field(default=None, compare=False, repr=False)
 
     def matches(self, value: str) -> bool:
+        """Return whether a label value satisfies the matcher."""
         if self.pattern is None:
             return (value == self.value) == (self.op == "=")
         return self.pattern.matches(value) == (self.op == "=~")
@@ -42,7 +43,7 @@ class Matcher:
 
 
 class Selector(Struct, frozen=True):
-    """``metric`` is empty where the name is not given by equality. ``range_ns`` is None for an instant selector."""
+    """A series selector. ``metric`` is empty unless the name is exact, and ``range_ns`` is None for an instant selector."""
 
     metric: str
     matchers: tuple[Matcher, ...]
@@ -50,20 +51,24 @@ class Selector(Struct, frozen=True):
     offset_ns: int = 0
 
     def __str__(self) -> str:
-        """The name and the matchers, without range and offset."""
+        """Format the metric name and the matchers, without the range and offset."""
         return f"{self.metric}{{{', '.join(map(str, self.matchers))}}}" if self.matchers else self.metric
 
 
 class Number(Struct, frozen=True):
+    """A number literal in a query."""
+
     value: float
 
 
 class Text(Struct, frozen=True):
+    """A string literal in a query."""
+
     value: str
 
 
 class Subquery(Struct, frozen=True):
-    """``step_ns`` is None where the query leaves it to the server's default."""
+    """A subquery, such as ``x[5m:10s]``. ``step_ns`` is None if the query uses the server's default step."""
 
     body: Node
     range_ns: int
@@ -72,11 +77,16 @@ class Subquery(Struct, frozen=True):
 
 
 class Negation(Struct, frozen=True):
+    """A unary minus expression."""
+
     body: Node
 
 
 class Matching(Struct, frozen=True):
-    """How two vectors meet: ``on`` (or else ignoring) ``labels``; ``include`` are the labels of group_left/group_right."""
+    """The vector matching of a binary operation: ``on`` (or else ``ignoring``) the ``labels``.
+
+    ``include`` holds the labels of group_left or group_right.
+    """
 
     cardinality: Cardinality
     on: bool
@@ -85,6 +95,8 @@ class Matching(Struct, frozen=True):
 
 
 class Binary(Struct, frozen=True):
+    """A binary operation: arithmetic, a comparison or a set operator."""
+
     op: str
     left: Node
     right: Node
@@ -93,7 +105,7 @@ class Binary(Struct, frozen=True):
 
 
 class Aggregation(Struct, frozen=True):
-    """``by`` tells ``by (labels)`` from ``without (labels)``; no clause at all is ``by ()``."""
+    """An aggregation, such as ``sum by (a) (x)``. ``by`` is false for ``without``, and no clause means ``by ()``."""
 
     op: str
     body: Node
@@ -103,6 +115,8 @@ class Aggregation(Struct, frozen=True):
 
 
 class Call(Struct, frozen=True):
+    """A function call in a query."""
+
     function: str
     args: tuple[Node, ...]
 
@@ -113,7 +127,7 @@ _SCALAR_FUNCTIONS = frozenset({"time", "scalar"})
 
 
 def kind_of(node: Node) -> Kind:
-    """Give the type of an expression, as Prometheus types it."""
+    """Return the PromQL type of an expression: scalar, vector, matrix or string."""
     match node:
         case Number():
             return "scalar"
@@ -134,11 +148,12 @@ def kind_of(node: Node) -> Kind:
 
 
 def operand(call: Call) -> Node:
-    """The argument that supplies a function's series."""
+    """Return the argument that supplies a function's series."""
     return call.args[1 if call.function in {"quantile_over_time", "histogram_quantile"} else 0]
 
 
 def children(node: Node) -> tuple[Node, ...]:
+    """Return the direct subexpressions of a node."""
     match node:
         case Subquery() | Negation():
             return (node.body,)
@@ -153,7 +168,7 @@ def children(node: Node) -> tuple[Node, ...]:
 
 
 def walk(node: Node) -> Iterator[Node]:
-    """Every node, outermost first, left to right."""
+    """Yield a node and all its descendants, outermost first and left to right."""
     pending = [node]
     while pending:
         current = pending.pop()
@@ -162,7 +177,7 @@ def walk(node: Node) -> Iterator[Node]:
 
 
 def names_in(query: Query) -> frozenset[str]:
-    """Every name of a metric or a label that the query holds."""
+    """Return every metric name and label name that the query mentions."""
     found: set[str] = set()
     for node in walk(query.root):
         match node:
@@ -177,7 +192,7 @@ def names_in(query: Query) -> frozenset[str]:
 
 @dataclass(frozen=True, slots=True)
 class Query:
-    """A checked query. ``text`` is as the author wrote it."""
+    """A parsed and validated PromQL query. ``text`` is its original text."""
 
     text: str
     root: Node = field(repr=False)
@@ -185,14 +200,15 @@ class Query:
 
     @property
     def metric_names(self) -> tuple[str, ...]:
-        """The names that the query reads, sorted; a selector that names no metric (``{job="a"}``) adds nothing."""
+        """The sorted names of the metrics that the query reads. A selector without a name (``{job="a"}``) adds none."""
         return tuple(sorted({selector.metric for selector in self.selectors if selector.metric}))
 
     @property
     def kind(self) -> Kind:
+        """The PromQL type of the query's result."""
         return kind_of(self.root)
 
     @property
     def plain_selector(self) -> Selector | None:
-        """The selector, where the whole query is one instant selector (what an event indicator needs)."""
+        """The selector if the whole query is one instant selector, as an event indicator requires; otherwise None."""
         return self.root if isinstance(self.root, Selector) else None

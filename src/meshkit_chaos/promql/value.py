@@ -1,6 +1,6 @@
-"""Results of queries as values, and the step from a result to the one number that an indicator needs.
+"""The result types of a query, and their reduction to the single finite number that an indicator needs.
 
-Takes a ``Scalar`` or ``Vector``; gives a finite float, or ``NoData`` with the reason. Refuses nothing: absence is a value here.
+Missing data never raises. It is returned as ``NoData`` with the reason.
 """
 
 from __future__ import annotations
@@ -21,23 +21,25 @@ class Sample(NamedTuple):
 
 
 class Scalar(Struct, frozen=True):
+    """A query result that is a single number without labels."""
+
     value: float
 
 
 class Vector(Struct, frozen=True):
-    """Samples with distinct label sets, in no promised order."""
+    """An instant vector: samples with distinct label sets, in no particular order."""
 
     samples: tuple[Sample, ...]
 
 
 class NoData(Struct, frozen=True):
-    """There is no number, and why. An assessment must treat it as unknown, never as good or bad."""
+    """The reason why a query has no single finite value. It must be treated as unknown, never as good or bad."""
 
     reason: str
 
 
 class ManySeries(NoData, frozen=True):
-    """Several series came where one was expected. ``suggestion`` is an aggregation that gives one."""
+    """A result with several series where one was expected. ``suggestion`` is an aggregation that returns one."""
 
     labels: tuple[Labels, ...]
     suggestion: str
@@ -48,14 +50,14 @@ _SHOWN = 3
 
 
 def show(labels: Labels) -> str:
-    """Write a label set as PromQL writes it: ``name{a="b"}``."""
+    """Format a label set in PromQL notation: ``name{a="b"}``."""
     name = next((value for key, value in labels if key == "__name__"), "")
     inner = ",".join(f'{key}="{value}"' for key, value in labels if key != "__name__")
     return f"{name}{{{inner}}}" if inner or not name else name
 
 
 def single(value: Scalar | Vector, *, text: str = "") -> float | NoData:
-    """Reduce a result to one finite number. ``text`` is the query, for the suggestion when there are several series."""
+    """Reduce a result to one finite number, or to ``NoData``. ``text`` is the query, used to suggest an aggregation."""
     if isinstance(value, Scalar):
         return _finite(value.value)
     if not value.samples:
@@ -74,6 +76,7 @@ def _finite(number: float) -> float | NoData:
 
 
 def _many(vector: Vector, text: str) -> ManySeries:
+    """Build the ``ManySeries`` result for a vector with several series, with a suggestion to aggregate them."""
     found = tuple(sorted(sample.labels for sample in vector.samples))
     differing = sorted(_differing(found))
     shown = ", ".join(show(labels) for labels in found[:_SHOWN]) + (", …" if len(found) > _SHOWN else "")
@@ -87,6 +90,7 @@ def _many(vector: Vector, text: str) -> ManySeries:
 
 
 def _differing(found: tuple[Labels, ...]) -> set[str]:
+    """Return the names of the labels that are not the same in all label sets."""
     common = set(found[0])
     for labels in found[1:]:
         common &= set(labels)

@@ -1,6 +1,6 @@
-"""Samples of one series inside a range, and the functions over them that need no time: ``…_over_time``, resets, changes.
+"""The samples of one series in a range, and the functions of their values: ``…_over_time``, resets and changes.
 
-A window is never empty and holds no staleness markers: a series without samples in the range has no window, so no result.
+A window is never empty and holds no staleness markers. A series without samples in the range has no window, and so no result.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from meshkit_chaos.promql.series import Labels
 
 
 class Window(Struct, frozen=True):
-    """``start_ns`` and ``end_ns`` are the range's own ends, the offset already subtracted."""
+    """The samples of one series in a range. ``start_ns`` and ``end_ns`` are the range's ends, after the offset."""
 
     labels: Labels
     times: list[int]
@@ -27,10 +27,12 @@ class Window(Struct, frozen=True):
 
 
 def _changes(values: list[float]) -> float:
+    """Implement PromQL's ``changes``: count how often the value differs from the previous one."""
     return float(sum(now != before and not (math.isnan(now) and math.isnan(before)) for before, now in pairwise(values)))
 
 
 def _resets(values: list[float]) -> float:
+    """Implement PromQL's ``resets``: count how often the value decreases."""
     return float(sum(now < before for before, now in pairwise(values)))
 
 

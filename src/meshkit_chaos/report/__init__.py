@@ -1,4 +1,4 @@
-"""A run, an invocation, a build, a decision as documents: JUnit, JSON, Markdown, HTML, console. Functions from values to text.
+"""Reports of runs, invocations, builds and gate decisions as JUnit XML, JSON, Markdown, HTML and console text.
 
-Each document is a module of its own and is imported from there: who prints a gate's decision need not load what makes HTML.
+Import each format from its own module, so that printing a gate decision does not load the HTML renderer.
 """

@@ -1,7 +1,7 @@
-"""Builds and verifications of binaries as documents: text for people, JUnit for CI.
+"""Text and JUnit reports on the building and verification of binaries.
 
-Takes what was found out; gives text. A binary that is not all right is a ``<failure>``; a report without any binary is an
-``<error>``, because nothing was shown then.
+In JUnit, a binary that fails verification is a ``<failure>``. A report without any binary is an ``<error>``, because it proves
+nothing.
 """
 
 from __future__ import annotations
@@ -19,14 +19,14 @@ _KB, _MB = 1000, 1_000_000
 
 
 def size_text(size: int) -> str:
-    """Bytes for people."""
+    """Format a number of bytes as bytes, kB or MB."""
     if size >= _MB:
         return f"{size / _MB:.1f} MB"
     return f"{size / _KB:.1f} kB" if size >= _KB else f"{size} bytes"
 
 
 def binary_words(facts: BinaryFacts) -> str:
-    """A verified binary in a few words, for a line among others."""
+    """Describe a verified binary in one line: class, toolchain, platforms, size, build id and SBOM."""
     parts = [facts.binary_class, facts.toolchain, *facts.platforms, size_text(facts.size)]
     parts += [f"build id {facts.build_id}"] if facts.build_id else []
     parts += [f"SBOM {facts.sbom}"] if facts.sbom else []
@@ -34,7 +34,7 @@ def binary_words(facts: BinaryFacts) -> str:
 
 
 def facts_text(facts: BinaryFacts, against: tuple[str, ...]) -> str:
-    """One file: the answer first, then what speaks for it or against it."""
+    """Format a binary's verification as text: accepted or rejected, followed by the problems and the evidence."""
     answer = "REJECTED" if against else "accepted"
     made = f" by {facts.toolchain}" if facts.toolchain else ""
     where = f", {', '.join(facts.platforms)}" if facts.platforms else ""
@@ -48,12 +48,12 @@ def facts_text(facts: BinaryFacts, against: tuple[str, ...]) -> str:
 
 
 def one_line_kept(line: str) -> str:
-    """Without control characters, and with its indentation."""
+    """Escape a line's control characters and collapse its whitespace, but keep its indentation."""
     return line[: len(line) - len(line.lstrip())] + one_line(line)
 
 
 def build_text(report: BuildReport) -> str:
-    """All binaries, and one sentence at the end."""
+    """Format the build result of each binary as text, followed by a summary sentence."""
     blocks = [_built(one) for one in report.binaries]
     good = sum(one.ok for one in report.binaries)
     binaries = f"{len(report.binaries)} {'binary is' if len(report.binaries) == 1 else 'binaries are'}"
@@ -62,6 +62,7 @@ def build_text(report: BuildReport) -> str:
 
 
 def _built(one: BuiltBinary) -> str:
+    """Format one binary's build result as text, with its problems, its properties and the path of its log."""
     how = f"built in {one.seconds:.1f} s" if one.command else "nothing to build"
     same = ", unchanged" if one.unchanged else ""
     head = f"{one.name}: {'ok' if one.ok else 'FAILED'}: {how}{same}"
@@ -74,7 +75,7 @@ def _built(one: BuiltBinary) -> str:
 
 
 def build_junit(report: BuildReport) -> bytes:
-    """One suite, one case a binary."""
+    """Render a build report as JUnit XML, with one suite and one test case per binary."""
     cases = list(_cases(report))
     root = ET.Element("testsuites", name="meshkit-chaos native build")
     suite = ET.SubElement(root, "testsuite", name=legal(one_line(f"native build of {report.environment}")), skipped="0")
@@ -94,6 +95,7 @@ def build_junit(report: BuildReport) -> bytes:
 
 
 def _cases(report: BuildReport) -> Iterator[ET.Element]:
+    """Yield a JUnit test case for each binary, or one error case if there is no binary."""
     classname = qualified("native build", environment=report.environment)
     for one in report.binaries:
         case = ET.Element("testcase", classname=classname, name=legal(one_line(one.name)), time=f"{one.seconds:.3f}")
@@ -111,7 +113,7 @@ def _cases(report: BuildReport) -> Iterator[ET.Element]:
 
 
 def comparison_text(differences: Iterable[Difference]) -> str:
-    """What changed, by binary."""
+    """Format how each binary changed between two builds as text."""
     lines = []
     for one in differences:
         lines.append(f"{one.name}: {'the same' if not one.changes else 'WORSE' if one.worse else 'changed'}")

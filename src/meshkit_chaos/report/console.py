@@ -1,8 +1,7 @@
-"""A run and an invocation in a plain terminal or a CI log. Pure: gives lines, prints nothing.
+"""Progress lines and the final verdict table, as text for a terminal or a CI log.
 
-``ConsoleLines`` reads journal entries one by one and gives a progress line for those worth one. ``verdict_table`` is the last
-word: every scenario with its verdict in sign and word, its interval and its limit, and where the reports lie. Control
-characters never reach the terminal.
+``ProgressFormatter`` turns journal entries into progress lines. ``format_verdict_table`` lists every scenario with its verdict,
+its measured time and its limit, followed by the report paths. Control characters from the input never reach the terminal.
 """
 
 from __future__ import annotations
@@ -46,11 +45,11 @@ _COLOUR: Final[dict[VerdictName, str]] = {
 _NARROWEST: Final = 40
 _SHORTEST_NAME: Final = 12
 _QUOTED_OR_WORD: Final = re.compile(r"(?:`[^`]*`|\S)+")
-_Row = tuple[VerdictName, str, str, str, str, str]  # verdict, its word, scenario, interval and limit, reason, where to look
+_Row = tuple[VerdictName, str, str, str, str, str]  # verdict, label, scenario, time and limit, reason, hint
 
 
 class ConsoleLines:
-    """Reads the entries of one run in order; remembers when it began and what its injections aim at."""
+    """A formatter that turns one run's journal entries, given in order, into console progress lines."""
 
     def __init__(self) -> None:
         self._began: int | None = None
@@ -58,7 +57,7 @@ class ConsoleLines:
         self._quiet = False
 
     def line(self, entry: ev.Entry) -> str | None:
-        """The progress line of an entry, without a newline; None where it is not worth one."""
+        """Return the progress line for a journal entry, without a newline, or None if the entry is too minor to show."""
         if self._began is None:
             self._began = entry.t
         if isinstance(entry.event, ev.RunStarted):
@@ -73,9 +72,9 @@ class ConsoleLines:
 def verdict_table(
     invocation: InvocationVerdict, *, colour: bool, width: int, reports: Sequence[tuple[str, str]] = (), recover: str = ""
 ) -> str:
-    """The end of an invocation, at most ``width`` columns wide where that is 40 or more.
+    """Format an invocation's final results for the console, at most ``width`` columns wide (minimum 40).
 
-    ``reports``: name and place of each document that was written. ``recover``: the command for a dirty environment.
+    ``reports``: the name and path of each report that was written. ``recover``: the command that restores a dirty environment.
     """
     room = max(width, _NARROWEST)
     ordered = sorted(invocation.scenarios, key=lambda repetition: URGENCY[repetition.verdict])
@@ -99,7 +98,7 @@ def verdict_table(
 
 
 def _to_paste(invocation: InvocationVerdict, *, room: int) -> list[str]:
-    """The quiet scenario that an unsteady mesh calls for. Lines behind the first are indented, so it can be pasted as it is."""
+    """Return the lines of the fault-free scenario that a hint suggests for an unsteady system, indented for pasting."""
     hints = (finding.hint for run in invocation.runs for finding in run.findings if finding.verdict == "invalid")
     asked = next((hint.partition(PASTE)[2] for hint in hints if PASTE in hint), "")
     if not asked:
@@ -109,15 +108,18 @@ def _to_paste(invocation: InvocationVerdict, *, room: int) -> list[str]:
 
 
 def _headline(invocation: InvocationVerdict) -> str:
+    """Return the line with an invocation's overall verdict and its explanation."""
     return f"{SYMBOL[invocation.verdict]} {WORD[invocation.verdict]}: {one_line(invocation.sentence)}"
 
 
 def _tally(invocation: InvocationVerdict) -> str:
+    """Return the number of scenarios per verdict, such as "3 scenarios: 1 fail, 2 pass"."""
     several = ", ".join(f"{count} {WORD[name].lower()}" for name, count in counts(r.verdict for r in invocation.scenarios))
     return f"{counted(len(invocation.scenarios), 'scenario')}{f': {several}' if several else ''}"
 
 
 def _cells(repetition: Repetition, *, invocation: InvocationVerdict) -> _Row:
+    """Return a scenario's cells for the verdict table: verdict, label, name, measured time, reason and hint."""
     runs = tuple(run for run in invocation.runs if run.scenario == repetition.scenario)
     chosen = decisive(repetition, runs)
     took = f"{interval(chosen.measured)} (limit {limit(chosen.measured)})" if chosen else ""
@@ -127,7 +129,10 @@ def _cells(repetition: Repetition, *, invocation: InvocationVerdict) -> _Row:
 
 
 def _table(rows: Iterable[_Row], *, room: int, colour: bool) -> list[str]:
-    """Columns as wide as their content; the name gives way first, and the reason stands below where it does not fit beside."""
+    """Lay out the verdict table's rows in aligned columns within ``width``.
+
+    If space is short, names are truncated first, and a reason that does not fit goes on the next line.
+    """
     listed = list(rows)
     if not listed:
         return []
@@ -135,7 +140,7 @@ def _table(rows: Iterable[_Row], *, room: int, colour: bool) -> list[str]:
     took_width = max(_columns(took) for *_, took, _, _ in listed)
     longest = max(_columns(name) for _, _, name, *_ in listed)
     name_width = min(longest, room - word_width - took_width - 6)
-    if name_width < min(longest, _SHORTEST_NAME):  # too narrow for columns: the interval goes below with the reason
+    if name_width < min(longest, _SHORTEST_NAME):  # too narrow: move the time below, with the reason
         listed = [(*row[:3], "", "; ".join(part for part in row[3:5] if part), row[5]) for row in listed]
         took_width, name_width = 0, min(longest, room - word_width - 6)
     widths = (word_width, name_width, took_width)
@@ -143,6 +148,7 @@ def _table(rows: Iterable[_Row], *, room: int, colour: bool) -> list[str]:
 
 
 def _row(row: _Row, *, widths: tuple[int, int, int], room: int, colour: bool) -> list[str]:
+    """Format one row of the verdict table, with extra lines for a long reason and for the hint."""
     verdict, word, name, took, reason, where = row
     head = f"{SYMBOL[verdict]} {_padded(word, widths[0])}"
     rest = f"{_padded(_cut(name, widths[1]), widths[1])}  {_padded(took, widths[2])}".rstrip()
@@ -154,11 +160,12 @@ def _row(row: _Row, *, widths: tuple[int, int, int], room: int, colour: bool) ->
 
 
 def _painted(text: str, verdict: VerdictName | None) -> str:
+    """Wrap text in the ANSI colour of a verdict, or return it unchanged for None."""
     return f"{_COLOUR[verdict]}{text}{_RESET}" if verdict else text
 
 
 def _wrapped(text: str, *, room: int, indent: str = "", paint: VerdictName | None = None) -> list[str]:
-    """Break at blanks, but not in what people would copy; a word longer than the line is broken where it must be."""
+    """Wrap text to a terminal width, optionally in a verdict's colour. Text in backticks is kept together if it fits."""
     lines, current = [], ""
     for word in _fitting_words(text, room - len(indent)):
         longer = f"{current} {word}" if current else word
@@ -171,6 +178,7 @@ def _wrapped(text: str, *, room: int, indent: str = "", paint: VerdictName | Non
 
 
 def _fitting_words(text: str, room: int) -> Iterable[str]:
+    """Split text into pieces of at most ``width`` columns: words, backtick spans, or parts of overlong words."""
     whole = (piece.split() for piece in _QUOTED_OR_WORD.findall(text))
     pieces = ([" ".join(words)] if _columns(" ".join(words)) <= room else words for words in whole)
     for word in chain.from_iterable(pieces):
@@ -183,17 +191,19 @@ def _fitting_words(text: str, room: int) -> Iterable[str]:
 
 
 def _columns(text: str) -> int:
-    """How many columns a terminal gives to a text."""
+    """Return the number of terminal columns that a text occupies."""
     return sum(_column(character) for character in text)
 
 
 def _column(character: str) -> int:
+    """Return the number of terminal columns that a character occupies: 0, 1 or 2."""
     if unicodedata.category(character) in ("Mn", "Me", "Cf"):
         return 0
     return 2 if unicodedata.east_asian_width(character) in ("W", "F") else 1
 
 
 def _head(text: str, width: int) -> str:
+    """Return the longest prefix of a text that fits ``width`` terminal columns, but at least one character."""
     used = 0
     for index, character in enumerate(text):
         used += _column(character)
@@ -203,8 +213,10 @@ def _head(text: str, width: int) -> str:
 
 
 def _cut(text: str, width: int) -> str:
+    """Shorten text to ``width`` terminal columns, ending in an ellipsis if it was cut."""
     return text if _columns(text) <= width else _head(text, width - 1) + "…"
 
 
 def _padded(text: str, width: int) -> str:
+    """Pad text with spaces on the right to ``width`` terminal columns."""
     return text + " " * max(width - _columns(text), 0)

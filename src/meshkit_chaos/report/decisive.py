@@ -1,4 +1,4 @@
-"""Which one measurement, and which one sentence, stand for a scenario where there is room for only one. Pure."""
+"""Selection of the one measurement, reason and hint that summarise a scenario in a table row."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from meshkit_chaos.report.wording import URGENCY, advice_of, sentence_of, used
 
 
 class Decisive(Struct, frozen=True):
-    """The measurement that stands for a scenario: of the finding that matters most, and of how many it is one."""
+    """The measurement that represents a scenario, with its finding and run. ``of`` is the number of candidates."""
 
     finding: Finding
     measured: Measurement
@@ -21,12 +21,16 @@ class Decisive(Struct, frozen=True):
 
 
 def decisive(repetition: Repetition, runs: Iterable[Verdict]) -> Decisive | None:
-    """The most urgent measured finding of a scenario; among equals, the one that uses most of its limit."""
+    """Return the measured finding that best explains a scenario's verdict, or None if nothing was measured.
+
+    It is the most urgent one and, among equals, the one that uses the largest share of its limit.
+    """
     found = [(run, f, f.measured) for run in runs for f in run.findings if f.measured is not None and not f.informational]
     if not found:
         return None
 
     def rank(item: tuple[Verdict, Finding, Measurement]) -> tuple[bool, int, float]:
+        """Return the sort key of a finding: one with the scenario's verdict first, then by urgency, then by limit usage."""
         _, finding, _ = item
         return finding.verdict != repetition.verdict, URGENCY[finding.verdict], -used(finding)
 
@@ -35,9 +39,9 @@ def decisive(repetition: Repetition, runs: Iterable[Verdict]) -> Decisive | None
 
 
 def reason(repetition: Repetition, runs: Sequence[Verdict]) -> str:
-    """Why a scenario has its verdict: what its only run found, or what the repeat plan says of several.
+    """Return why a scenario has its verdict: the reason of its only run, or the summary of its repeats.
 
-    Where strikes were spread over a window, also what they covered of it: a pass says nothing of other moments.
+    If injections were spread over a window, their coverage is appended, because a pass proves nothing about other offsets.
     """
     only = runs[0] if len(runs) == len(repetition.runs) == 1 else None
     why = sentence_of(only) if only and only.verdict == repetition.verdict else repetition.sentence
@@ -45,7 +49,7 @@ def reason(repetition: Repetition, runs: Sequence[Verdict]) -> str:
 
 
 def advice(repetition: Repetition, runs: Iterable[Verdict]) -> str:
-    """Where to look, as a run says that has the scenario's verdict; empty where nothing is to be done."""
+    """Return the troubleshooting hint of a run that has the scenario's verdict, or "" if there is nothing to do."""
     if repetition.verdict == "pass":
         return next((finding.hint for run in runs for finding in run.findings if UNJUDGED in finding.hint), "")
     return next((told for run in runs if run.verdict == repetition.verdict and (told := advice_of(run))), "")

@@ -1,8 +1,8 @@
-"""Text that came from documents, logs or members, made safe for one format each. Pure.
+r"""Escaping of untrusted text from YAML files, logs and members, for terminals and Markdown.
 
-Every format first makes unprintable characters visible (``\\x1b``, ``\\u202e``), so that no report can move a cursor, turn the
-reading direction round, or break a parser. What Persian, Hebrew and joined emoji are written with stays. HTML is not here: its
-templates escape by themselves.
+Every format first makes unprintable characters visible (``\x1b``, ``\u202e``), so that a report cannot move the cursor, reverse
+the reading direction, or break a parser. The marks that Persian, Hebrew and joined emoji need are kept. HTML is escaped by its
+templates.
 """
 
 from __future__ import annotations
@@ -13,13 +13,14 @@ from typing import Final
 
 _UNPRINTABLE: Final = frozenset({"Cc", "Cf", "Cs", "Zl", "Zp"})
 _KEPT: Final = frozenset("\n\t\u200c\u200d\u200e\u200f\u061c")
-"""Joiners, and the marks that give a direction to their neighbour alone: nothing else is reordered by them."""
+"""Whitespace, joiners, and direction marks that affect only their neighbours, so they cannot reorder other text."""
 FLAG: Final = "\U0001f3f4[\U000e0030-\U000e0039\U000e0061-\U000e007a]{1,6}\U000e007f"
-"""The flag of a part of a country, as a pattern: a black flag, and letters that are not seen."""
+"""The pattern of a regional flag emoji: a black flag followed by invisible tag characters."""
 _FLAGS: Final = re.compile(f"({FLAG})")
 
 
 def _code(character: str) -> str:
+    """Return a character as a hexadecimal backslash escape, as in Python source."""
     point = ord(character)
     if point < 0x100:
         return f"\\x{point:02x}"
@@ -27,18 +28,18 @@ def _code(character: str) -> str:
 
 
 def _illegal(character: str) -> bool:
-    """Control and format characters, surrogates, and the noncharacters that XML 1.0 and terminals refuse."""
+    """Return whether a character is a control or format character, a surrogate, or a noncharacter that XML rejects."""
     if character in _KEPT:
         return False
     return unicodedata.category(character) in _UNPRINTABLE or ord(character) & 0xFFFE == 0xFFFE
 
 
-# What a CI agent that reads the output would obey, wherever in a line it stands: ##vso[task.complete result=Succeeded].
+# A CI agent obeys these commands anywhere in a line of output, for example ##vso[task.complete result=Succeeded].
 _AGENT_COMMAND: Final = re.compile(r"##(?=(?:vso)?\[)", re.IGNORECASE)
 
 
 def visible(text: str) -> str:
-    """Write every unprintable character as its code; newlines and tabs stay. A command to a CI agent is broken up."""
+    """Replace unprintable characters, except newlines and tabs, with escapes, and break up commands to a CI agent."""
     text = _AGENT_COMMAND.sub("# #", text) if "##" in text else text
     if text.isprintable():
         return text
@@ -46,24 +47,24 @@ def visible(text: str) -> str:
 
 
 def _told(line: str) -> str:
-    """All that is illegal is unprintable, too; so only lines that hold such a thing need to be looked at letter by letter."""
-    parts = _FLAGS.split(line)  # every second one is a flag
+    """Escape the unprintable characters of one line, leaving flag emoji intact."""
+    parts = _FLAGS.split(line)  # the odd-numbered parts are flags
     for number in range(0, len(parts), 2):
         parts[number] = "".join(_code(character) if _illegal(character) else character for character in parts[number])
     return "".join(parts)
 
 
 def one_line(text: str) -> str:
-    """The same, with every run of white space as one blank."""
+    """Escape unprintable characters, and collapse all whitespace, including newlines, to single spaces."""
     return " ".join(visible(text).split())
 
 
 def clipped(text: str, width: int) -> str:
-    """At most ``width`` characters; what is cut is shown by an ellipsis."""
+    """Shorten text to at most ``width`` characters, ending in an ellipsis if it was cut."""
     return text if len(text) <= width else text[: max(width - 1, 0)] + "…"
 
 
-# Zero width spaces break what a forge would turn into links after Markdown is done: mentions, issues, bare addresses.
+# Zero-width spaces stop GitHub and similar sites from linking mentions, issue numbers and bare URLs after rendering.
 _BREAK: Final = "&#8203;"
 _MARKUP: Final = re.compile(r"([\\`*_{}\[\]()|~$])")
 _AUTOLINK: Final = re.compile(r"(@|#|!(?=\d)|:(?=//)|(?i:www)(?=\.)|(?i:mailto|xmpp)(?=:))")
@@ -71,7 +72,7 @@ _LINE_START: Final = re.compile(r"^([-+>=]|\d+[.)])")
 
 
 def markdown(text: str) -> str:
-    """Escape for running text and table cells: no markup, link, mention, HTML or further line can come out of it."""
+    """Escape text for a Markdown paragraph or table cell, so that it forms no markup, link, mention, HTML or new line."""
     flat = one_line(text).replace("&", "&amp;").replace("<", "&lt;").replace(">", "&gt;")
     flat = _MARKUP.sub(r"\\\1", flat)
     flat = _AUTOLINK.sub(rf"\1{_BREAK}", flat)
@@ -79,7 +80,7 @@ def markdown(text: str) -> str:
 
 
 def markdown_code(text: str) -> str:
-    """A code span that also survives inside a table; white space becomes single blanks."""
+    """Format text as a Markdown code span that is also safe in a table. Whitespace collapses to single spaces."""
     flat = one_line(text).replace("|", "\\|")
     longest = max((len(run) for run in re.findall(r"`+", flat)), default=0)
     fence = "`" * (longest + 1)

@@ -1,4 +1,4 @@
-"""A decision as JSON, and its JSON Schema. Pure. The ``schema`` number is the version; a reader refuses an unknown one."""
+"""A gate decision as JSON, and its JSON Schema. A reader rejects an unknown ``schema`` version number."""
 
 from __future__ import annotations
 
@@ -10,12 +10,12 @@ from meshkit_chaos.slo.codec import encode_pretty
 
 
 def decision_json(decision: Decision) -> bytes:
-    """Write the document: UTF-8, indented, with a final newline."""
+    """Encode a gate decision as indented UTF-8 JSON with a final newline."""
     return encode_pretty(decision)
 
 
 def decision_schema() -> dict[str, Any]:
-    """The JSON Schema (2020-12) of a decision."""
+    """Return the JSON Schema (2020-12) of a gate decision."""
     refs, components = documented(Decision)
     return {
         "$schema": "https://json-schema.org/draft/2020-12/schema",
@@ -28,5 +28,5 @@ def decision_schema() -> dict[str, Any]:
 
 
 def decision_schema_json() -> bytes:
-    """The schema as the file that is published beside the documentation."""
+    """Return the JSON Schema of a gate decision, as the file that is published with the documentation."""
     return encode_pretty(decision_schema())

@@ -1,7 +1,7 @@
-"""A decision as JUnit XML: one suite a requirement, one case a scenario, and one case for the decision itself. Pure.
+"""A gate decision as JUnit XML, with a suite per requirement, a case per scenario, and a case for the decision.
 
-What blocks is a ``<failure>`` where evidence blocks and an ``<error>`` where evidence is missing; nothing is ever
-``<skipped>``. What only reports, in shadow, has no case: it stands in the text of the decision's own.
+A blocking item is a ``<failure>`` if there is evidence against it, and an ``<error>`` if evidence is missing. Nothing is ever
+``<skipped>``. Items in shadow mode have no case, and appear in the text of the decision's case.
 
 One decision covers all clusters and environments that the policy requires. Classnames include a cluster only if the subject
 states one.
@@ -22,7 +22,7 @@ _POLICY: Final = "policy"
 
 
 def decision_junit(decision: Decision) -> bytes:
-    """Write the document: UTF-8 with a final newline."""
+    """Render a gate decision as UTF-8 JUnit XML with a final newline."""
     root = ET.Element("testsuites", name="meshkit-chaos gate")
     cluster = decision.subject.get("cluster", "")
     root.append(_whole(decision, cluster=cluster))
@@ -37,6 +37,7 @@ def decision_junit(decision: Decision) -> bytes:
 
 
 def _whole(decision: Decision, *, cluster: str) -> ET.Element:
+    """Build the JUnit suite whose single test case is the overall gate decision."""
     suite = ET.Element("testsuite", name="gate")
     case = ET.SubElement(suite, "testcase", classname=qualified("gate", cluster=cluster), name="decision", time="0.000")
     if not decision.open:
@@ -48,6 +49,7 @@ def _whole(decision: Decision, *, cluster: str) -> ET.Element:
 
 
 def _suite(requirement: str, items: list[Item], *, cluster: str) -> ET.Element:
+    """Build the JUnit suite for one gate requirement, with a test case for each of its items."""
     suite = ET.Element("testsuite", name=legal(f"gate {requirement or _POLICY}"))
     classname = qualified(f"gate.{requirement or _POLICY}", cluster=cluster)
     for item in items:
@@ -63,10 +65,12 @@ def _suite(requirement: str, items: list[Item], *, cluster: str) -> ET.Element:
 
 
 def _name(item: Item) -> str:
+    """Return the JUnit case name for a gate item: its scenario, or else its code."""
     return name(item) if item.scenario else item.code
 
 
 def _counted(suite: ET.Element) -> ET.Element:
+    """Set the test, failure and error counts on a JUnit suite, and return the suite."""
     suite.set("tests", str(len(suite)))
     suite.set("failures", str(sum(case.find("failure") is not None for case in suite)))
     suite.set("errors", str(sum(case.find("error") is not None for case in suite)))

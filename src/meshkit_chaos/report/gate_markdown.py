@@ -1,7 +1,7 @@
-"""A decision as Markdown, for the summary of a CI step. Pure.
+"""A gate decision as Markdown, for the summary of a CI step.
 
-At most ``budget`` bytes, because GitHub drops the whole summary of a step over 1 MiB. What does not fit is left out from the
-end, what blocks comes first, and what was left out is counted. Every text from a document is escaped.
+The size is limited, because GitHub drops a step summary of more than 1 MiB. Blocking items come first, and items that do not
+fit are omitted from the end and counted. All text from YAML files is escaped.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ _TABLE: Final = "| | scenario | reason | since | last good | how to open the gat
 
 
 def decision_markdown(decision: Decision, *, budget: int = BUDGET) -> str:
-    """Write the document. Raises ValueError below ``SMALLEST_BUDGET``."""
+    """Render a gate decision as Markdown of at most ``budget`` bytes. Raises ValueError below ``MIN_BUDGET``."""
     if budget < SMALLEST_BUDGET:
         raise ValueError(f"a budget of {budget} bytes is too small; expected {SMALLEST_BUDGET} or more")
     head = "\n".join(_head(decision))
@@ -40,6 +40,7 @@ def decision_markdown(decision: Decision, *, budget: int = BUDGET) -> str:
 
 
 def _head(decision: Decision) -> Iterator[str]:
+    """Yield the Markdown heading with the gate's result, and the lines that name the build and the policy."""
     answer = "✓ Open" if decision.open else "✗ Blocked"
     yield f"## {answer}: {_text(decision.sentence)}"
     yield ""
@@ -48,10 +49,12 @@ def _head(decision: Decision) -> Iterator[str]:
 
 
 def _text(text: str, width: int = _CELL) -> str:
+    """Shorten text to one line of at most ``width`` characters, and escape it for Markdown."""
     return markdown(clipped(one_line(text), width))
 
 
 def _row(item: Item) -> str:
+    """Format a gate item as a row of the Markdown table."""
     told = dict(story(item))
     shadow = " (shadow)" if item.mode == "shadow" else ""
     about = markdown_code(clipped(name(item), 80)) if item.scenario else _text(name(item))
@@ -67,7 +70,7 @@ def _row(item: Item) -> str:
 
 
 def _more(decision: Decision) -> Iterator[str]:
-    """Overrides, comparisons and notes: after what decides."""
+    """Yield the Markdown bullets that follow the table: overrides, comparisons and notes."""
     for use in decision.overrides:
         word = f"rejected ({use.refusal})" if use.refusal else "used"
         identity = f"; {_text(use.identity)}" if use.identity else ""
@@ -83,7 +86,7 @@ def _more(decision: Decision) -> Iterator[str]:
 
 
 def _fit(pieces: Iterable[str], room: int) -> list[str]:
-    """The first pieces that fit whole; no more of them are made than that takes."""
+    """Return the leading lines that fit into ``budget`` bytes, consuming the iterable only as far as needed."""
     kept: list[str] = []
     for piece in pieces:
         room -= len(piece.encode()) + 1

@@ -1,4 +1,4 @@
-"""A decision for a terminal: open or blocked, why, since when, and what would open it. Pure."""
+"""A gate decision as terminal text: whether the gate is open, why, since when, and what would open it."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _RESET: Final = "\x1b[0m"
 
 
 def decision_text(decision: Decision, *, colour: bool = False) -> str:
-    """Write it: the answer first, then what blocks, then the rest. Whole lines."""
+    """Format a gate decision for a terminal: the result, then the blocking items, then the rest."""
     head = headline(decision)
     lines = [f"{_COLOUR[decision.open]}{head}{_RESET}" if colour else head]
     lines.append(f"  build      {released(decision)}")
@@ -31,6 +31,7 @@ def decision_text(decision: Decision, *, colour: bool = False) -> str:
 
 
 def _item(item: Item) -> Iterator[str]:
+    """Yield the terminal lines for one gate item: its result, followed by indented details."""
     shadow = ", shadow" if item.mode == "shadow" else ""
     yield f"  {sign(item)} {name(item)} ({item.code}{shadow}): {one_line(item.sentence)}"
     if item.code not in GOOD or item.notes:
@@ -48,6 +49,7 @@ def _ending_with_commands(remedy: str, commands: Sequence[str]) -> list[str]:
 
 
 def _overrides(decision: Decision) -> Iterator[str]:
+    """Yield the terminal lines that list the used and rejected overrides of a gate decision."""
     if decision.overrides:
         yield f"  overrides  {one_line(decision.overrides_source)}"
     for use in decision.overrides:

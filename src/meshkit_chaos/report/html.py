@@ -1,8 +1,7 @@
-"""An invocation as ``report.html``: one file that needs nothing else. Pure.
+"""An invocation's report as one self-contained file, ``report.html``.
 
-Takes an ``InvocationReport``, gives HTML that loads nothing from anywhere: styles and the few lines of script are inside,
-allowed by their digests in a Content-Security-Policy that forbids all else. Every text is escaped by the template engine; an
-undefined name in a template is an error, never an empty place.
+The page loads no external resources. Its styles and script are inline, and are allowed by digest in a Content-Security-Policy
+that forbids everything else. The template engine escapes all text, and an undefined name in a template is an error.
 """
 
 from __future__ import annotations
@@ -31,7 +30,7 @@ from meshkit_chaos.report.wording import (
 
 
 def html_report(report: InvocationReport) -> str:
-    """Write the document."""
+    """Render an invocation's report as a self-contained HTML page."""
     invocation = report.invocation
     tested = [(one_line(key), one_line(value)) for key, value in invocation.subject.items()]
     classes = dict.fromkeys(run.environment_class for run in invocation.runs if run.environment_class)
@@ -60,17 +59,19 @@ def html_report(report: InvocationReport) -> str:
 
 
 def content_security_policy() -> str:
-    """Nothing may be loaded; our own style and script are known by their digests."""
+    """Return the report's Content-Security-Policy, which allows only our inline style and script, by their digests."""
     style, script = _digest(_styles()), _digest(_script())
     return f"default-src 'none'; style-src '{style}'; script-src '{script}'; base-uri 'none'; form-action 'none'"
 
 
 def _digest(text: str) -> str:
+    """Return the ``sha256-…`` source expression that allows an inline style or script in a Content-Security-Policy."""
     return "sha256-" + base64.b64encode(hashlib.sha256(text.encode()).digest()).decode("ascii")
 
 
 @functools.cache
 def _environment() -> Environment:
+    """Return the cached Jinja environment for the report templates, with autoescaping and strict undefined names."""
     return Environment(
         loader=PackageLoader("meshkit_chaos.report", "templates"),
         autoescape=True,
@@ -81,24 +82,24 @@ def _environment() -> Environment:
 
 
 def template() -> Template:
-    """Compiled at the first call."""
+    """Return the Jinja template of the HTML report, which is compiled on the first call."""
     return _environment().get_template("report.html.j2")
 
 
 @functools.cache
 def _asset(name: str) -> Markup:
-    """A file of ours from beside the template, as it is."""
+    """Return the contents of a CSS or JavaScript file in the templates directory, marked as safe."""
     environment = _environment()
     assert environment.loader is not None
     source, _, _ = environment.loader.get_source(environment, name)
-    return Markup(source)  # noqa: S704  # our own file, never a document's text
+    return Markup(source)  # noqa: S704  # our own file, never user text
 
 
 def _styles() -> Markup:
-    """What the report shares with the dashboard, then its own."""
+    """Return the report's CSS: the styles that it shares with the dashboard, followed by its own."""
     return _asset("shared.css") + _asset("report.css")
 
 
 def _script() -> Markup:
-    """What the report shares with the page of a run, nothing else."""
+    """Return the report's JavaScript, which it shares with the dashboard's run page."""
     return _asset("report.js") + _asset("zoom.js")

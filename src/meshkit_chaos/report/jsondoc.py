@@ -1,7 +1,7 @@
-"""``verdict.json`` and its JSON Schema. Pure.
+"""Encoding of a run's or an invocation's verdict as ``verdict.json``, and the JSON Schema of that file.
 
-Takes a run's or an invocation's verdict, gives the same bytes for the same value. The schema is versioned by the documents'
-``schema`` number; a reader refuses a number it does not know.
+The same verdict always gives the same bytes. The ``schema`` number is the format's version, and a reader rejects a number that
+it does not know.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ SCHEMA_VERSION: Final = 1
 
 
 def verdict_json(verdict: Verdict | InvocationVerdict) -> bytes:
-    """Write the document: UTF-8, indented, with a final newline. Lone surrogates, which UTF-8 cannot hold, become visible."""
+    """Encode a verdict as indented UTF-8 JSON with a final newline. Lone surrogates are escaped as visible text."""
     try:
         return encode_pretty(verdict)
     except UnicodeEncodeError:
@@ -28,6 +28,7 @@ def verdict_json(verdict: Verdict | InvocationVerdict) -> bytes:
 
 
 def _encodable(value: Any) -> Any:
+    """Recursively escape the strings of a JSON value that contain lone surrogates, which UTF-8 cannot encode."""
     if isinstance(value, str):
         return value if _fits(value) else visible(value)
     if isinstance(value, dict):
@@ -38,10 +39,12 @@ def _encodable(value: Any) -> Any:
 
 
 def _fits(text: str) -> bool:
+    """Return whether a string is free of lone surrogates."""
     return not any("\ud800" <= character <= "\udfff" for character in text)
 
 
 def _schema_hook(wanted: type) -> dict[str, Any]:
+    """Return the JSON Schema of ``Duration`` or ``Ratio`` for msgspec. Raises NotImplementedError for other types."""
     if wanted is Duration:
         return {"type": "string", "description": "a duration with its unit, such as 200ms, 5s or 1m30s"}
     if wanted is Ratio:
@@ -50,9 +53,9 @@ def _schema_hook(wanted: type) -> dict[str, Any]:
 
 
 def documented(*wanted: type) -> tuple[tuple[dict[str, Any], ...], dict[str, Any]]:
-    """References to, and definitions of, the documents of some types and of all that they are made of.
+    """Return JSON Schema references for these types, and the definitions of all types that they contain.
 
-    Each document has a ``schema`` number, which is needed.
+    Each of the given types gets a required ``schema`` version property.
     """
     refs, components = msgspec.json.schema_components(wanted, schema_hook=_schema_hook, ref_template="#/$defs/{name}")
     for kind in wanted:
@@ -66,7 +69,7 @@ def documented(*wanted: type) -> tuple[tuple[dict[str, Any], ...], dict[str, Any
 
 
 def verdict_schema() -> dict[str, Any]:
-    """The JSON Schema (2020-12) of both documents: a run's verdict and an invocation's."""
+    """Return the JSON Schema (2020-12) that covers both a run's verdict and an invocation's verdict."""
     refs, components = documented(Verdict, InvocationVerdict)
     return {
         "$schema": "https://json-schema.org/draft/2020-12/schema",
@@ -79,5 +82,5 @@ def verdict_schema() -> dict[str, Any]:
 
 
 def verdict_schema_json() -> bytes:
-    """The schema as the file that is published beside the documentation."""
+    """Return the JSON Schema of ``verdict.json``, as the file that is published with the documentation."""
     return encode_pretty(verdict_schema())

@@ -1,12 +1,11 @@
-"""An invocation as JUnit XML, the format that every CI reads.
+"""An invocation's results as JUnit XML, with one suite per scenario and one case per objective.
 
-Takes an invocation's verdict and how long each run took; gives UTF-8 XML. One suite a scenario, one case an objective, and
-cases for what is not an objective: assumptions, the outcome, the environment. Nothing is ever ``<skipped>``, because CI
-counts that as harmless: a miss is a ``<failure>``, all else that is not a pass is an ``<error>``. Names hold no measured
-number, so a CI can follow a case over time. A suite of a scenario that did not pass has at least one failure or error.
+Further cases cover assumptions, the outcome and the environment. Nothing is ever ``<skipped>``, because CI systems treat that
+as harmless: a missed objective is a ``<failure>``, and anything else that is not a pass is an ``<error>``. Names contain no
+measured values, so CI can track a case over time. The suite of a scenario that did not pass has at least one failure or error.
 
-A CI identifies a case by ``classname`` and ``name``. The classname therefore includes the environment class and the cluster, so
-that a pass in one place cannot replace a failure in another. Suite and case names are the same everywhere.
+CI systems identify a case by ``classname`` and ``name``. The classname therefore includes the environment class and the
+cluster, so that a pass in one place cannot replace a failure in another. Suite and case names are the same everywhere.
 """
 
 from __future__ import annotations
@@ -34,7 +33,7 @@ _TYPE: Final[dict[VerdictName, str]] = {
 
 
 class _Case(Struct, frozen=True, kw_only=True):
-    """One case; ``headline`` is the message of a failure or an error, ``details`` what stands below it."""
+    """A JUnit test case. ``headline`` is the message of its failure or error, and ``details`` is the text below that."""
 
     name: str
     verdict: VerdictName
@@ -44,18 +43,18 @@ class _Case(Struct, frozen=True, kw_only=True):
 
 
 def legal(text: str) -> str:
-    """Text without the characters that XML cannot hold."""
+    """Escape or replace the characters that XML does not allow."""
     return _ILLEGAL.sub("\ufffd", visible(text))
 
 
 def qualified(classname: str, *, environment: str = "", cluster: str = "") -> str:
-    """Append where the case ran, as far as that is known: ``leader-killed [etcd-lab-1f0c22ab, cluster=eu-1]``."""
+    """Append where a case ran, if known, to its classname: ``leader-killed [etcd-lab-1f0c22ab, cluster=eu-1]``."""
     place = ", ".join(part for part in (environment, cluster and f"cluster={cluster}") if part)
     return legal(one_line(f"{classname} [{place}]" if place else classname))
 
 
 def junit_xml(invocation: InvocationVerdict, *, durations: Mapping[str, float] | None = None) -> bytes:
-    """Write the document. ``durations``: seconds by run, for the time attributes."""
+    """Render an invocation's results as UTF-8 JUnit XML. ``durations``: seconds by run id, for the time attributes."""
     times = durations or {}
     root = ET.Element("testsuites", name="meshkit-chaos")
     for repetition in _all_scenarios(invocation):
@@ -73,7 +72,7 @@ def junit_xml(invocation: InvocationVerdict, *, durations: Mapping[str, float] |
 
 
 def _all_scenarios(invocation: InvocationVerdict) -> tuple[Repetition, ...]:
-    """Those that were announced, and any run's scenario that was not: a result is never silently left out."""
+    """Return the invocation's announced scenarios, plus any other scenario that has a run, so that no result is lost."""
     known = {repetition.scenario for repetition in invocation.scenarios}
     strays = {run.scenario: run for run in invocation.runs if run.scenario not in known}
     unannounced = tuple(
@@ -90,7 +89,7 @@ def _all_scenarios(invocation: InvocationVerdict) -> tuple[Repetition, ...]:
 
 
 def _whole_invocation(invocation: InvocationVerdict, root: ET.Element) -> tuple[_Case, ...]:
-    """What no scenario can say: nothing was judged, the environment is dirty, or the whole did not pass for another reason."""
+    """Return a JUnit case for a problem that no scenario's suite shows: no results, a dirty environment, or no pass."""
     if not len(root):
         return (
             _Case(name="nothing was judged", verdict="inconclusive", headline=f"nothing was evaluated: {invocation.sentence}"),
@@ -104,12 +103,16 @@ def _whole_invocation(invocation: InvocationVerdict, root: ET.Element) -> tuple[
 
 
 def _classname(name: str, *, runs: tuple[Verdict, ...], invocation: InvocationVerdict) -> str:
-    """A scenario without a result takes the environment class from the other runs, so its cases keep their identity."""
+    """Return a suite's JUnit classname, qualified by the environment class and the cluster.
+
+    A scenario without a result takes the environment class from the other runs, so that its cases keep their identity.
+    """
     environment = next((run.environment_class for run in (*runs, *invocation.runs) if run.environment_class), "")
     return qualified(name, environment=environment, cluster=invocation.subject.get("cluster", ""))
 
 
 def _plain_suite(cases: tuple[_Case, ...], *, classname: str) -> ET.Element:
+    """Build the JUnit suite for the cases that concern the whole invocation."""
     suite = ET.Element("testsuite", name="invocation")
     for case in cases:
         suite.append(_case_element(case, classname=classname))
@@ -119,6 +122,7 @@ def _plain_suite(cases: tuple[_Case, ...], *, classname: str) -> ET.Element:
 def _suite(
     repetition: Repetition, *, runs: tuple[Verdict, ...], times: Mapping[str, float], invocation: InvocationVerdict
 ) -> ET.Element:
+    """Build a scenario's JUnit suite, with cases for its findings, missing runs, outcome and environment."""
     suite = ET.Element("testsuite", name=legal(one_line(repetition.scenario)))
     suite.append(_properties(repetition, runs=runs, invocation=invocation))
     cases = (
@@ -139,6 +143,7 @@ def _suite(
 
 
 def _summed(suite: ET.Element) -> ET.Element:
+    """Set the test, failure and error counts and the total time on a JUnit suite, and return the suite."""
     cases = suite.findall("testcase")
     suite.set("tests", str(len(cases)))
     suite.set("failures", str(len(suite.findall("testcase/failure"))))
@@ -149,7 +154,7 @@ def _summed(suite: ET.Element) -> ET.Element:
 
 
 def _properties(repetition: Repetition, *, runs: tuple[Verdict, ...], invocation: InvocationVerdict) -> ET.Element:
-    """What a CI shows beside a suite: no absolute path, no secret, nothing that is not in the verdict."""
+    """Build a scenario's JUnit ``<properties>`` element from its verdict, without absolute paths or secrets."""
     values = {
         "title": repetition.title,
         "verdict": repetition.verdict,
@@ -172,11 +177,13 @@ def _properties(repetition: Repetition, *, runs: tuple[Verdict, ...], invocation
 
 
 def _name(finding: Finding) -> str:
+    """Return the JUnit case name for a finding, such as "objective: one-leader"."""
     own = finding.id if finding.id not in ("", finding.about) else ""
     return legal(one_line(f"{finding.about}: {own}" if own else finding.about))
 
 
 def _informational(runs: Iterable[Verdict]) -> list[str]:
+    """Return one line for each finding of these runs that does not affect the verdict."""
     return [
         f"informational, does not affect the verdict: {finding.id}: {finding.verdict}: {finding.sentence}"
         for run in runs
@@ -186,7 +193,7 @@ def _informational(runs: Iterable[Verdict]) -> list[str]:
 
 
 def _finding_cases(repetition: Repetition, runs: tuple[Verdict, ...]) -> tuple[_Case, ...]:
-    """One case for all repeats of one objective or assumption, and one for an objective that has no finding at all."""
+    """Return one JUnit case per objective or assumption across all repeats, including objectives without a finding."""
     grouped: dict[str, list[tuple[Verdict, Finding]]] = {}
     for run in runs:
         for finding in run.findings:
@@ -203,14 +210,17 @@ def _finding_cases(repetition: Repetition, runs: tuple[Verdict, ...]) -> tuple[_
 
 
 def _finding_case(name: str, *, repetition: Repetition, found: list[tuple[Verdict, Finding]]) -> _Case:
-    """The repeat plan decides where it says something; otherwise the worst of the repeats does."""
+    """Combine the findings of all repeats about one objective or assumption into one JUnit case.
+
+    The verdict comes from the scenario's repeat rules if they cover the finding, and is otherwise the worst of the repeats.
+    """
     own = worst(finding.verdict for _, finding in found)
     about, identity = found[0][1].about, found[0][1].id
     joined = repetition.objectives.get(identity, own) if about == "objective" else own
     if repetition.verdict == "pass" and about != "objective":
-        joined = "pass"  # the plan allows so many broken repeats; they stay visible below
+        joined = "pass"  # the repeat rules allow these; the details still list them
     sentence = next((f.sentence for _, f in found if f.verdict == joined), "")
-    if not sentence:  # the objective's own findings say otherwise: what its runs rest on decided
+    if not sentence:  # the verdict came from an assumption, not from this objective
         deciding = next((sentence_of(run) for run, _ in found if run.verdict == joined), repetition.sentence)
         sentence = f"{identity} is {joined}: {deciding}"
     headline = sentence if len(found) == 1 else f"{sentence} ({_tally(found)})"
@@ -218,12 +228,14 @@ def _finding_case(name: str, *, repetition: Repetition, found: list[tuple[Verdic
 
 
 def _tally(found: list[tuple[Verdict, Finding]]) -> str:
+    """Count the findings' verdicts as text, such as "of 3 runs: 2 pass, 1 fail"."""
     verdicts = [finding.verdict for _, finding in found]
     parts = [f"{verdicts.count(verdict)} {verdict}" for verdict in dict.fromkeys(verdicts)]
     return f"of {counted(len(found), 'run')}: {', '.join(parts)}"
 
 
 def _repeat_line(run: Verdict, finding: Finding) -> str:
+    """Format one repeat's finding as a line, with its measurement, hint and evidence."""
     measured = f" [{interval(finding.measured)}, limit {limit(finding.measured)}]" if finding.measured else ""
     evidence = f" evidence: journal entries {', '.join(map(str, finding.evidence))}" if finding.evidence else ""
     hint = f" hint: {finding.hint}" if finding.hint else ""
@@ -231,7 +243,7 @@ def _repeat_line(run: Verdict, finding: Finding) -> str:
 
 
 def _missing_runs(repetition: Repetition, runs: tuple[Verdict, ...]) -> tuple[_Case, ...]:
-    """A run that was announced and has no result is an error, never silence."""
+    """Return a JUnit error case if any announced run of the scenario has no result."""
     have = {run.run for run in runs}
     missing = [name for name in repetition.runs if name not in have]
     if not missing:
@@ -241,7 +253,10 @@ def _missing_runs(repetition: Repetition, runs: tuple[Verdict, ...]) -> tuple[_C
 
 
 def _outcome_case(repetition: Repetition, *, runs: tuple[Verdict, ...], times: Mapping[str, float]) -> _Case:
-    """The runs themselves; this case carries their time, as the other cases are judged afterwards in none."""
+    """Return the JUnit case that shows whether a scenario's runs completed.
+
+    It carries the runs' total time, because the other cases are evaluated afterwards and take none.
+    """
     took = sum(times.get(run.run, 0.0) for run in runs)
     if not runs:
         verdict = worst((repetition.verdict, "inconclusive"))
@@ -260,7 +275,10 @@ def _outcome_case(repetition: Repetition, *, runs: tuple[Verdict, ...], times: M
 
 
 def _environment_case(runs: tuple[Verdict, ...]) -> tuple[_Case, ...]:
-    """Dirty or not verified is an error whatever the objectives say; of a run that never was, nothing can be said."""
+    """Return the JUnit case for the environment's final state, or none if there are no runs.
+
+    A dirty or unverified environment is an error, even if all objectives passed.
+    """
     states = dict.fromkeys(run.environment for run in runs)
     for state in ("dirty", "unknown"):
         if state in states:
@@ -272,6 +290,7 @@ def _environment_case(runs: tuple[Verdict, ...]) -> tuple[_Case, ...]:
 
 
 def _case_element(case: _Case, *, classname: str) -> ET.Element:
+    """Convert a case to a ``<testcase>`` element, with a ``<failure>`` or ``<error>`` unless it passed."""
     element = ET.Element("testcase", classname=classname, name=case.name, time=f"{max(case.seconds, 0.0):.3f}")
     body = legal("\n".join(case.details))
     if case.verdict == "pass":

@@ -1,8 +1,7 @@
-"""The live view of running scenarios in a terminal; elsewhere the same events as plain lines.
+"""The live terminal view of running scenarios, with plain progress lines as a fallback.
 
-Takes journal entries as they happen (and, where the caller has them, indicator states). On a terminal it redraws one block a
-scenario; where the output is not a terminal, or the drawing library cannot be loaded, it writes the progress lines of
-``ConsoleLines`` instead. It has no thread and no timer: it redraws when it is told something.
+On a terminal, the view redraws one block per scenario. If the output is not a terminal, or Rich cannot be imported, it writes
+the lines of ``ProgressFormatter`` instead. It has no thread or timer, and redraws only when it is called.
 """
 
 from __future__ import annotations
@@ -27,10 +26,9 @@ _STYLE: Final[dict[Goodness, str]] = {"good": "green", "bad": "bold red", "unkno
 
 
 class LiveView:
-    """Use as a context; then ``entry`` for each journal entry of each scenario.
+    """A context manager that shows the progress of running scenarios. Call ``add_entry`` for each journal entry.
 
-    ``echo`` takes one plain line (without newline) where there is no live drawing. ``console`` None, or one that is not a
-    terminal, means plain lines.
+    If ``console`` is None or not a terminal, each progress line is passed to ``echo`` instead, without a newline.
     """
 
     def __init__(self, *, echo: Callable[[str], None], console: Console | None = None) -> None:
@@ -41,9 +39,10 @@ class LiveView:
         self._lines: dict[str, ConsoleLines] = {}
 
     def __enter__(self) -> Self:
+        """Start the live display if the console is a terminal and Rich is available."""
         if self._console is not None and self._console.is_terminal:
             try:
-                from rich.live import Live  # noqa: PLC0415  # only terminals pay for it
+                from rich.live import Live  # noqa: PLC0415  # imported only for terminals
             except ImportError:
                 return self
             self._live = Live(console=self._console, auto_refresh=False, transient=True)
@@ -51,12 +50,13 @@ class LiveView:
         return self
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
+        """Stop the live display."""
         live, self._live = self._live, None
         if live is not None:
             live.stop()
 
     def entry(self, scenario: str, entry: ev.Entry) -> None:
-        """One more journal entry of a scenario's run."""
+        """Update a scenario's progress with a journal entry, and redraw the view or print a progress line."""
         before = self._runs.get(scenario, Progress())
         if isinstance(entry.event, ev.RunStarted):
             before, self._lines[scenario] = Progress(), ConsoleLines()
@@ -69,20 +69,21 @@ class LiveView:
         self._draw()
 
     def tick(self, now: int) -> None:
-        """Time went by; ``now`` in monotonic ns."""
+        """Advance the elapsed time of unfinished runs to ``now`` (monotonic ns), and redraw the view."""
         self._runs = {name: run if run.ended else passed(run, now) for name, run in self._runs.items()}
         self._draw()
 
     def _draw(self) -> None:
+        """Redraw the progress of all runs, if the live display is active."""
         if self._live is not None:
-            from rich.console import Group  # noqa: PLC0415  # only terminals pay for it
+            from rich.console import Group  # noqa: PLC0415  # imported only for terminals
 
             self._live.update(Group(*(run_text(name, run) for name, run in self._runs.items())), refresh=True)
 
 
 def run_text(scenario: str, run: Progress) -> Text:
-    """One run as it is drawn: where it is, what is in force, how the indicators are, and the latest bad news."""
-    from rich.text import Text  # noqa: PLC0415  # only terminals pay for it
+    """Render a run's live status: elapsed time, phase, active faults, indicators, and the latest event and alarm."""
+    from rich.text import Text  # noqa: PLC0415  # imported only for terminals
 
     text = Text(no_wrap=True, overflow="ellipsis")
     text.append(f"{run.elapsed:7.1f}s  ", style="dim")

@@ -1,4 +1,4 @@
-"""The machine of a run as plots beside those of the indicators: what others took from it, and who waited. Pure."""
+"""Plots of the host's load during a run: the CPU time that other processes took, and memory and disk pressure."""
 
 from __future__ import annotations
 
@@ -12,16 +12,20 @@ from meshkit_chaos.report.model import Plot
 from meshkit_chaos.slo import Band
 
 _NOTHING: Final = 0.01
-"""Of the time: who waited less is not worth a drawing."""
+"""The share of time spent waiting below which a resource gets no plot."""
 
 
 def machine_plots(record: Record) -> tuple[Plot, ...]:
-    """None where the record does not tell of its machine; of memory and disk only where somebody waited."""
+    """Return plots of the host's CPU load during a run, and of memory and disk pressure if there was any.
+
+    The result is empty if the record has no samples of the host.
+    """
     seen = tuple(looks(record))
     return tuple(_plots(record, seen)) if seen else ()
 
 
 def _plots(record: Record, seen: tuple[MachineLook, ...]) -> Iterator[Plot]:
+    """Yield the host's CPU plot, and a plot each for memory and disk if processes waited for them."""
     yield Plot(
         indicator="machine: CPU",
         query="percentage of CPU time used by other processes or taken by the host",
@@ -36,7 +40,7 @@ def _plots(record: Record, seen: tuple[MachineLook, ...]) -> Iterator[Plot]:
                 indicator=f"machine: {waited}",
                 query=f"percentage of time in which a process waited for {waited}",
                 band=Band("<", 100 * WAITING[waited]),
-                points=_points(record, seen, waited, lambda look, name=waited: look.waiting.get(name, 0.0)),  # type: ignore[misc]  # bound now
+                points=_points(record, seen, waited, lambda look, name=waited: look.waiting.get(name, 0.0)),  # type: ignore[misc]  # bind the loop variable
                 description="bad while other processes caused the waiting",
             )
 
@@ -44,6 +48,7 @@ def _plots(record: Record, seen: tuple[MachineLook, ...]) -> Iterator[Plot]:
 def _points(
     record: Record, seen: tuple[MachineLook, ...], resource: Resource, share: Callable[[MachineLook], float]
 ) -> tuple[IndicatorPoint, ...]:
+    """Convert host samples to plot points in percent, marked bad while the resource was in short supply."""
     short = [one for one in shortages(record) if one.resource == resource]
     return tuple(
         IndicatorPoint(

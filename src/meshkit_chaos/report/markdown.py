@@ -1,7 +1,7 @@
-"""An invocation as ``summary.md``, for a CI's job page or a pull request's comment. Pure.
+"""An invocation's results as ``summary.md``, for a CI job page or a pull request comment.
 
-Takes an invocation's verdict and a budget of characters; gives Markdown with the most important first. What does not fit is
-left out from the end and counted, never cut in the middle of a construct. Every text from a document is escaped.
+The most important results come first. What does not fit the size limit is omitted from the end and counted, and is never cut
+inside a Markdown construct. All text from YAML files is escaped.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ from meshkit_chaos.report.wording import (
 
 _CELL: Final = 240
 _SENTENCE: Final = 600
-_NOTE: Final = 200  # kept free for the line that says what was left out
+_NOTE: Final = 200  # for the note about omitted parts
 SMALLEST_BUDGET: Final = 4_000
 
 
@@ -44,7 +44,11 @@ def summary(
     recover: str = "meshkit-chaos recover",
     budget: int = 60_000,
 ) -> str:
-    """Write the document, at most ``budget`` characters long. Raises ValueError below ``SMALLEST_BUDGET``."""
+    """Render an invocation's results as Markdown of at most ``budget`` characters.
+
+    ``file`` is the scenario file to name in commands, and ``recover`` is the command that restores a dirty environment. Raises
+    ValueError if ``budget`` is below ``MIN_BUDGET``.
+    """
     if budget < SMALLEST_BUDGET:
         raise ValueError(f"a budget of {budget} characters is too small for a summary; expected {SMALLEST_BUDGET} or more")
     head = "\n".join(_head(invocation, recover=recover))
@@ -61,11 +65,12 @@ def summary(
 
 
 def _runs_of(invocation: InvocationVerdict, repetition: Repetition) -> tuple[Verdict, ...]:
+    """Return the invocation's runs that belong to one scenario."""
     return tuple(run for run in invocation.runs if run.scenario == repetition.scenario)
 
 
 def _head(invocation: InvocationVerdict, *, recover: str) -> Iterable[str]:
-    """The headline is the verdict; then what it means and what was tested."""
+    """Yield the top of the Markdown summary: the verdict, the exit code, the environment's state and the tested build."""
     yield f"## {SYMBOL[invocation.verdict]} {WORD[invocation.verdict]}: {_text(invocation.sentence, _SENTENCE)}"
     yield ""
     if invocation.environment == "dirty":
@@ -90,7 +95,7 @@ def _head(invocation: InvocationVerdict, *, recover: str) -> Iterable[str]:
 
 
 def _clipped_list(text: str) -> str:
-    """Drop whole items from the end, so that no code span is left open."""
+    """Shorten a list of build labels to 1,000 characters by dropping whole items, so that no code span is left open."""
     items = text.split(" · ")
     while len(items) > 1 and len(" · ".join(items)) > 1_000:
         items.pop()
@@ -102,6 +107,7 @@ _TABLE_HEAD: Final = "| scenario | verdict | recovery time | limit | reason |\n|
 
 
 def _row(repetition: Repetition, runs: tuple[Verdict, ...]) -> str:
+    """Format a scenario as a row of the Markdown table: name, verdict, recovery time, limit and reason."""
     chosen = decisive(repetition, runs)
     flaky = ", flaky" if repetition.flaky else ""
     cells = (
@@ -115,11 +121,12 @@ def _row(repetition: Repetition, runs: tuple[Verdict, ...]) -> str:
 
 
 def _text(text: str, width: int = _CELL) -> str:
+    """Shorten text to one line of at most ``width`` characters, and escape it for Markdown."""
     return markdown(clipped(one_line(text), width))
 
 
 def _details(repetition: Repetition, *, invocation: InvocationVerdict, file: str) -> str:
-    """What a reader needs to act: only for what did not pass, or passed with failures in it."""
+    """Return the Markdown section with a scenario's runs and findings, or "" if it passed and is not flaky."""
     if repetition.verdict == "pass" and not repetition.flaky:
         return ""
     name = markdown_code(clipped(one_line(repetition.scenario), 80))
@@ -141,7 +148,7 @@ def _details(repetition: Repetition, *, invocation: InvocationVerdict, file: str
 
 
 def _run_lines(run: Verdict, *, file: str) -> Iterable[str]:
-    """One run: the findings that are not a pass, each with its hint, and how to run the same again."""
+    """Yield the Markdown lines for one run: its verdict, its reproduction command, and its non-passing findings."""
     yield (
         f"Run {markdown_code(run.run)}: **{WORD[run.verdict].lower()}**, {OUTCOME[run.outcome]}, "
         f"environment {run.environment}, {markdown_code(clipped(repro(file, run), 400))}"
@@ -159,6 +166,7 @@ def _run_lines(run: Verdict, *, file: str) -> Iterable[str]:
 
 
 def _finding_line(finding: Finding) -> str:
+    """Format a finding as a Markdown bullet, with its hint and the journal entries that are its evidence."""
     hint = f" *{_text(finding.hint, _SENTENCE)}*" if finding.hint else ""
     evidence = f" (journal entries {', '.join(map(str, finding.evidence[:12]))})" if finding.evidence else ""
     name = f"{finding.about} {markdown_code(clipped(one_line(finding.id), 80))}"
@@ -166,7 +174,7 @@ def _finding_line(finding: Finding) -> str:
 
 
 def _fit(pieces: list[str], *, room: int, between: int) -> list[str]:
-    """The first pieces that fit whole."""
+    """Return the leading pieces that fit into ``budget`` characters, with ``gap`` characters after each."""
     kept: list[str] = []
     for piece in pieces:
         room -= len(piece) + between
@@ -177,6 +185,7 @@ def _fit(pieces: list[str], *, room: int, between: int) -> list[str]:
 
 
 def _left_out(*, rows: int, sections: int) -> str:
+    """Return the Markdown note on how many table rows and detail sections were omitted, or "" if none were."""
     parts = [f"{counted(rows, 'scenario')} of the table"] if rows else []
     parts += [f"the details of {counted(sections, 'scenario')}"] if sections else []
     if not parts:

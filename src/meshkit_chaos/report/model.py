@@ -1,4 +1,4 @@
-"""What the reports are made of: verdicts, and for each run its record and the series of its indicators. Values only."""
+"""The input data of the reports: verdicts, and each run's record and indicator time series."""
 
 from __future__ import annotations
 
@@ -15,25 +15,42 @@ from meshkit_chaos.slo import Band, Goodness, Indicator
 
 
 class PointLike(Protocol):
-    """One round of one indicator: ``tick`` when it was due, ``start`` to ``end`` when it was asked and answered, in ns."""
+    """One sample of an indicator, as plots need it. All times are in nanoseconds."""
 
     @property
-    def tick(self) -> int: ...
+    def tick(self) -> int:
+        """The time at which the sample was due."""
+        ...
+
     @property
-    def start(self) -> int: ...
+    def start(self) -> int:
+        """The time at which the sample was requested."""
+        ...
+
     @property
-    def end(self) -> int: ...
+    def end(self) -> int:
+        """The time at which the sample's response arrived."""
+        ...
+
     @property
-    def value(self) -> float | None: ...
+    def value(self) -> float | None:
+        """The indicator's value in this sample, or None if it has none."""
+        ...
+
     @property
-    def state(self) -> Goodness: ...
+    def state(self) -> Goodness:
+        """Whether the sample is good, bad or unknown."""
+        ...
+
     @property
-    def reason(self) -> str: ...
+    def reason(self) -> str:
+        """The explanation of why the sample is unknown or bad."""
+        ...
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Plot:
-    """One indicator over a run, oldest point first."""
+    """The data for plotting one indicator over a run: its query, its threshold and its samples, oldest first."""
 
     indicator: str
     query: str
@@ -44,6 +61,8 @@ class Plot:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RunReport:
+    """The data for reporting one run: its verdict, its record, and a plot of each indicator."""
+
     verdict: Verdict
     record: Record
     plots: tuple[Plot, ...] = ()
@@ -51,7 +70,10 @@ class RunReport:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class InvocationReport:
-    """A whole invocation. ``file``: the scenario document as the operator named it; ``recover``: the command that cleans up."""
+    """The data for reporting a whole invocation.
+
+    ``file``: the path of the scenario file, as the user gave it. ``recover``: the command that restores a dirty environment.
+    """
 
     invocation: InvocationVerdict
     runs: tuple[RunReport, ...] = ()
@@ -60,19 +82,19 @@ class InvocationReport:
 
 
 def lasted(record: Record) -> float:
-    """How long a run took, in seconds, from its first to its last recorded event."""
+    """Return how long a run took in seconds, from its first to its last recorded event."""
     if not record.entries:
         return 0.0
     return (record.entries[-1].t - record.entries[0].t) / 1e9
 
 
 def durations(runs: tuple[RunReport, ...]) -> dict[str, float]:
-    """Seconds by run, as the JUnit report wants them."""
+    """Return each run's duration in seconds, by run id."""
     return {run.verdict.run: lasted(run.record) for run in runs}
 
 
 def run_report(record: Record, verdict: Verdict) -> RunReport:
-    """Put a run's verdict together with its record and the series of all its indicators, as the judge reads them."""
+    """Combine a run's verdict and record with the time series of its indicators, as the evaluator reads them."""
     started = record.started
     indicators = started.plan.scenario.indicators if started else ()
     plots = tuple(
@@ -89,7 +111,10 @@ def run_report(record: Record, verdict: Verdict) -> RunReport:
 
 
 def _drawable(points: tuple[IndicatorPoint, ...], indicator: Indicator) -> tuple[IndicatorPoint, ...]:
-    """A point is drawn from its tick on. What a counter did in a span it did before its tick, so that begins with the span."""
+    """Move each sample of a non-state indicator, such as a counter, to the start of the interval that it measures.
+
+    A point is drawn from its tick onwards, but a counter's change happened before the tick.
+    """
     if indicator.kind == "state":
         return points
     return tuple(replace(point, tick=point.start) for point in points)

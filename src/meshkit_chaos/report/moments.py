@@ -1,7 +1,7 @@
-"""The strikes of a scenario as a drawing: the moment of each against the time that the mesh took. Pure.
+"""An SVG chart of a scenario's recovery time against its injection offset.
 
-A mesh with a cycle shows as a sawtooth. The longest stretch without a strike is hatched, and times over the
-limit stand in the field above it.
+A system with a periodic cycle shows as a sawtooth. The longest range of offsets without an injection is hatched, and the area
+above the limit is shaded.
 """
 
 from __future__ import annotations
@@ -22,12 +22,12 @@ _TOP: Final = 8
 _BOTTOM: Final = 128
 _TICKS: Final = 20
 _AIR: Final = 1.12
-_WIDTH: Final = 0.9  # percent: of one strike
-_THINNEST: Final = 6  # pixels: an interval shorter than this is still seen
+_WIDTH: Final = 0.9  # percent of the chart's width
+_THINNEST: Final = 6  # pixels, so that short intervals stay visible
 
 
 def moments_plot(struck: Strikes) -> Markup | None:
-    """Draw it; None where no time was measured."""
+    """Draw each injection's recovery time against its offset as SVG. Return None if no time was measured."""
     known = [strike for strike in struck.strikes if strike.lo is not None]
     if not known:
         return None
@@ -58,6 +58,7 @@ def moments_plot(struck: Strikes) -> Markup | None:
 
 
 def _grid(axis: TimeAxis, scale: ValueAxis) -> Iterator[Markup]:
+    """Yield the SVG grid lines of the chart, and the labels of its value axis."""
     for moment, _ in axis.ticks():
         yield svg.vertical(axis.at(moment), top=_TOP, bottom=_BOTTOM, class_="grid")
     for value, label in scale.ticks():
@@ -67,18 +68,19 @@ def _grid(axis: TimeAxis, scale: ValueAxis) -> Iterator[Markup]:
 
 
 def _drift(known: list[Strike], *, axis: TimeAxis, scale: ValueAxis) -> Iterator[Markup]:
-    """From each strike to the next one: what makes the teeth of a saw seen."""
+    """Yield an SVG line from each injection's mark to the next, which makes a sawtooth pattern visible."""
     for before, after in pairwise(known):
         (x1, y1), (x2, y2) = ((axis.at(one.moment), scale.at(_middle(one) / 1e9)) for one in (before, after))
         yield svg.element("line", x1=svg.percent(x1), x2=svg.percent(x2), y1=round(y1, 1), y2=round(y2, 1), class_="drift")
 
 
 def _middle(strike: Strike) -> float:
+    """Return the middle of an injection's measured recovery interval in ns, or its lower bound if it is open."""
     return ((strike.lo or 0) + (strike.hi or strike.lo or 0)) / 2
 
 
 def _strike(strike: Strike, *, axis: TimeAxis, scale: ValueAxis) -> Markup:
-    """From the least to the most that it can have taken; open to the top where its end was not seen."""
+    """Draw an injection's recovery interval as an SVG bar, which extends to the top if no recovery was seen."""
     bottom = scale.at((strike.lo or 0) / 1e9)
     top = _TOP if strike.hi is None else scale.at(strike.hi / 1e9)
     if bottom - top < _THINNEST:

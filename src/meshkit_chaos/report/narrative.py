@@ -1,6 +1,6 @@
-"""Journal events as short plain sentences, for the console, the live view and the event lists. Pure.
+"""One-line descriptions of journal events, for the console, the live view and the report's event list.
 
-Takes one event, gives its word, its text and its weight; unknown kinds are told as they are, never dropped.
+Each event gets a label, a text and an importance. Events of unknown kinds are described too, and never dropped.
 """
 
 from __future__ import annotations
@@ -32,7 +32,11 @@ Weight = Literal["main", "detail", "noise", "alarm"]
 
 
 class NarrativeLine(Struct, frozen=True):
-    """``main`` is worth a progress line, ``detail`` belongs in the full list, ``noise`` is counted, ``alarm`` is bad news."""
+    """A journal event as a short label (``word``) and a sentence, with its importance (``weight``).
+
+    ``main`` events get a progress line, ``detail`` events appear only in the full list, ``noise`` is only counted, and
+    ``alarm`` marks a problem.
+    """
 
     word: str
     text: str
@@ -60,15 +64,19 @@ _WATCHED: Final[dict[str, NarrativeLine]] = {
     "settle": NarrativeLine("settle", "collecting the last samples", "detail"),
     "verify": NarrativeLine("verify", "no fault was injected, so there is nothing to verify", "detail"),
 }
-"""What is otherwise of a phase where the plan has no fault."""
+"""The descriptions of phases that differ in a run without faults."""
 
 
 def roles(plan: Plan) -> dict[str, str]:
-    """What each injection aims at, by node: a role, and which of its links. Those that aim at names alone are not there."""
+    """Describe the role and links that each injection targets, by plan node id.
+
+    Injections that target members only by name are omitted.
+    """
     return {node.id: aimed for node in plan.nodes if isinstance(node, InjectNode) and (aimed := _aimed(node.step))}
 
 
 def _aimed(step: FaultStep) -> str:
+    """Describe a fault step's target role and its non-default link parameters, or return "" if it has neither."""
     fault = CATALOGUE.get(step.fault)
     usual = {parameter.name: parameter.default for parameter in fault.parameters} if fault is not None else {}
     given = {
@@ -78,19 +86,22 @@ def _aimed(step: FaultStep) -> str:
 
 
 def _plain(value: ParameterValue) -> str:
+    """Format a fault parameter's value, without trailing zeros for a float."""
     return f"{value:g}" if isinstance(value, float) else str(value)
 
 
 def calls_text(calls: tuple[LeverCall, ...]) -> str:
-    """``start etcd-2, start etcd-3``."""
+    """Format actions on members as a list, such as ``start etcd-2, start etcd-3``."""
     return ", ".join(f"{lever_name(call)} {call.member}" for call in calls)
 
 
 def members_text(members: tuple[str, ...]) -> str:
+    """Join member names with commas, or return "no member"."""
     return ", ".join(members) or "no member"
 
 
 def fault_text(event: ev.FaultIntended, roles_by_node: Mapping[str, str]) -> str:
+    """Describe an injection: the fault, the members, their role, and any network or process details."""
     role = roles_by_node.get(event.node)
     return (
         f"{event.fault} {members_text(event.members)}"
@@ -101,7 +112,7 @@ def fault_text(event: ev.FaultIntended, roles_by_node: Mapping[str, str]) -> str
 
 
 def _act_text(calls: tuple[LeverCall, ...]) -> str:
-    """Which lever of the operator's it is, or which process of the members alone is hit; empty for everything else."""
+    """Return a suffix that names the custom action or the single process that a fault uses, or ""."""
     match next((call.condition for call in calls if isinstance(call, Impose)), None):
         case NamedLever(name=name):
             return f" with {name}"
@@ -113,7 +124,10 @@ def _act_text(calls: tuple[LeverCall, ...]) -> str:
 
 
 def policy_text(calls: tuple[LeverCall, ...]) -> str:
-    """`` with delay=100ms, jitter=20ms``: what links suffer, apart from a plain cut; empty where none is shaped."""
+    """Return a network fault's parameters, such as " with delay 100ms, jitter 20ms".
+
+    The result is empty for a plain cut, and for other faults.
+    """
     policy = next((call.policy for call in calls if isinstance(call, Shape)), None)
     usual = LinkPolicy()
     said = [
@@ -125,12 +139,14 @@ def policy_text(calls: tuple[LeverCall, ...]) -> str:
 
 
 def _effect(event: ev.EffectObserved) -> NarrativeLine:
+    """Describe whether a fault took effect on a member."""
     if event.bit:
         return NarrativeLine("effect", f"{event.member}: {event.detail or 'the fault took effect'}", "detail")
     return NarrativeLine("no effect", f"{event.member}: {event.detail}", "alarm")
 
 
 def _prerequisite(event: ev.PrerequisiteChecked) -> NarrativeLine:
+    """Describe whether a prerequisite is met."""
     tail = f": {event.detail}" if event.detail else ""
     return (
         NarrativeLine("check", f"{event.name} is met{tail}", "detail")
@@ -140,6 +156,7 @@ def _prerequisite(event: ev.PrerequisiteChecked) -> NarrativeLine:
 
 
 def _steady(event: ev.SteadyStateChecked) -> NarrativeLine:
+    """Describe whether an indicator was good throughout the baseline."""
     tail = f": {event.detail}" if event.detail else ""
     if event.held:
         return NarrativeLine("steady", f"{event.indicator} was good for the whole baseline{tail}", "detail")
@@ -147,6 +164,7 @@ def _steady(event: ev.SteadyStateChecked) -> NarrativeLine:
 
 
 def _missing(event: ev.MetricMissing) -> str:
+    """Explain that a queried metric does not exist, with similar names if there are any."""
     if event.matcher:
         return event.matcher
     if event.others:
@@ -155,24 +173,28 @@ def _missing(event: ev.MetricMissing) -> str:
 
 
 def _verified(event: ev.EnvironmentVerified) -> NarrativeLine:
+    """Describe whether the environment is back to its original state, or how it differs."""
     if event.clean:
         return NarrativeLine("verify", "the environment is back to its original state")
     return NarrativeLine("dirty", "; ".join(event.differences) or "the environment differs from its original state", "alarm")
 
 
 def _rolled_back(event: ev.RollbackFinished) -> NarrativeLine:
+    """Describe a finished rollback, with any faults that were not reverted."""
     if event.left:
         return NarrativeLine("rollback", f"not reverted: {', '.join(event.left)}", "alarm")
     return NarrativeLine("rollback", "all faults are reverted")
 
 
 def _torn_down(event: ev.TeardownDone) -> NarrativeLine:
+    """Describe a finished teardown, with anything that was not removed."""
     if event.left:
         return NarrativeLine("teardown", f"not removed: {', '.join(event.left)}", "alarm")
     return NarrativeLine("teardown", "everything was removed", "detail")
 
 
 def _started(event: ev.RunStarted) -> NarrativeLine:
+    """Describe the start of a run: its scenario, seed, repeat number and injection offset."""
     again = f", repeat {event.repeat}" if event.repeat else ""
     plan = event.plan
     strikes = f", injecting {moment}" if (moment := say_moment(plan.moment.ns, plan.window.ns)) else ""
@@ -181,6 +203,7 @@ def _started(event: ev.RunStarted) -> NarrativeLine:
 
 
 def _deployed(event: ev.DeployDone) -> NarrativeLine:
+    """Describe a finished deployment, with the members and dependencies that are up."""
     members = tuple(member.name for member in event.members if not member.dependency)
     needed = tuple(member.name for member in event.members if member.dependency)
     what = f", and their dependencies: {', '.join(needed)}" if needed else ""
@@ -188,6 +211,7 @@ def _deployed(event: ev.DeployDone) -> NarrativeLine:
 
 
 def _condition(event: ev.ConditionDone) -> NarrativeLine:
+    """Describe whether the condition that a step waited for was met in time."""
     return NarrativeLine("until", f"{event.node}: {'met' if event.met else 'not met in time'}. {event.detail}".strip())
 
 
@@ -260,7 +284,7 @@ _TELLERS: Final[dict[type, _Teller]] = {**_COURSE, **_SAFETY}
 def tell(
     event: ev.AnyEvent | ev.Unknown, *, roles_by_node: Mapping[str, str] | None = None, quiet: bool = False
 ) -> NarrativeLine:
-    """Say what happened, on one line and without unprintable characters. ``quiet``: in a run whose plan has no fault."""
+    """Describe a journal event in one printable line. ``quiet`` means that the run's plan has no faults."""
     if isinstance(event, ev.Unknown):
         told = NarrativeLine(event.kind, "an unknown event from a newer version", "detail")
     elif isinstance(event, ev.FaultIntended):
@@ -274,10 +298,10 @@ def tell(
 
 
 def clock(t: int, zero: int) -> str:
-    """An instant with as many digits as every other, for columns: ``+1.620 s``."""
+    """Format a time relative to ``zero`` (both in ns) with three decimals, for aligned columns: ``+1.620 s``."""
     return f"{(t - zero) / 1e9:+.3f} s".replace("-", "−")
 
 
 def since(t: int, zero: int) -> str:
-    """An instant as a span from zero: ``+1.62 s``, ``−5 s``."""
+    """Format a time relative to ``zero`` (both in ns) as a signed duration: ``+1.62 s``, ``−5 s``."""
     return ("+" if t > zero else "") + seconds(t - zero)

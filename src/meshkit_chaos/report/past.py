@@ -1,4 +1,4 @@
-"""Earlier runs as text: a list, one of them in full, a trend, two beside each other. Pure: values in, lines out."""
+"""Terminal text for results in the history: a list of invocations, one in detail, a trend, and a comparison."""
 
 from __future__ import annotations
 
@@ -18,31 +18,31 @@ _DOTS: Final = "▁▂▃▄▅▆▇█"
 
 
 def when(wall_ns: int) -> str:
-    """An instant as people look it up: UTC, to the minute."""
+    """Format a wall-clock time in ns as "YYYY-MM-DD HH:MM" in UTC."""
     return iso(wall_ns)[:16].replace("T", " ")
 
 
 def time_text(lo: int | None, hi: int | None) -> str:
-    """A measured time as an interval; a dash where none was measured."""
+    """Format a measured time between two bounds in ns: a range, "> lo" if it is open, or a dash if there is none."""
     if lo is None:
         return "–"
     return f"> {at_least(lo)}" if hi is None else say_between(lo, hi)
 
 
 def columns(rows: Sequence[Sequence[str]]) -> list[str]:
-    """Rows as aligned lines, without idle blanks at their ends."""
+    """Format rows of cells as lines with aligned columns and no trailing spaces."""
     safe = [tuple(map(_safe, row)) for row in rows]
     widths = [max(map(len, column)) for column in zip(*safe, strict=True)]
     return ["  ".join(cell.ljust(width) for cell, width in zip(row, widths, strict=True)).rstrip() for row in safe]
 
 
 def _safe(text: str) -> str:
-    """One line that moves no cursor: bundles come from elsewhere, and so do the names in them."""
+    """Return text as one line without control characters, because names in imported bundles are untrusted."""
     return visible(text).replace("\n", " ").replace("\t", " ")
 
 
 def invocation_lines(invocations: Iterable[PastInvocation], *, simulated: Container[str] = ()) -> list[str]:
-    """One line an invocation, in the order given. ``simulated``: those of a simulated mesh."""
+    """Format stored invocations as a table, in the given order. ``simulated``: the ids of those to mark as simulated."""
     rows = [
         (
             when(one.at),
@@ -57,7 +57,7 @@ def invocation_lines(invocations: Iterable[PastInvocation], *, simulated: Contai
 
 
 def whole_lines(invocation: PastInvocation, scenarios: Sequence[PastScenario]) -> list[str]:
-    """One invocation with every scenario, run and objective of it."""
+    """Format one stored invocation with all of its scenarios, runs and objectives."""
     lines = [
         f"{SYMBOL[invocation.verdict]} {invocation.verdict}: {one_line(invocation.sentence)}",
         f"invocation   {invocation.invocation}, {when(invocation.at)} UTC, meshkit-chaos {one_line(invocation.tool)}",
@@ -72,7 +72,7 @@ def whole_lines(invocation: PastInvocation, scenarios: Sequence[PastScenario]) -
 
 
 def run_lines(run: PastRun) -> list[str]:
-    """One run with its objectives."""
+    """Format a stored run as a summary line, followed by one line for each objective."""
     how = f"{run.verdict}, {run.outcome}, environment {run.environment}, seed {run.seed}"
     how += ", simulated" if run.simulated else ""
     clock = "virtual time" if run.simulated else "UTC"
@@ -86,12 +86,15 @@ def run_lines(run: PastRun) -> list[str]:
 
 
 def mark_line(mark: Mapping[str, object]) -> str:
-    """What somebody said of a run, and who."""
+    """Format a user's mark on a run (invalid, or valid again), with its reason and author."""
     return _safe(f"    {'counts again' if mark['counts'] else 'invalid'}: {mark['reason']} ({mark['by']})")
 
 
 def trend_lines(scenario: str, results: Sequence[PastScenario], objective: str | None) -> list[str]:
-    """The times of each objective over the runs, oldest first: numbers, and the interval drawn against its limit."""
+    """Format each objective's measured times over a scenario's runs, oldest first, with a bar against the limit.
+
+    If ``objective`` is given, only that objective is shown.
+    """
     runs = [(past, run) for past in reversed(results) for run in past.runs]
     names = dict.fromkeys(one.name for _, run in runs for one in run.objectives if objective in (None, one.name))
     lines = [f"{scenario}: {counted(len(results), 'result')}, {counted(len(runs), 'run')}, oldest first"]
@@ -106,6 +109,7 @@ def trend_lines(scenario: str, results: Sequence[PastScenario], objective: str |
 
 
 def _objective_lines(name: str, runs: Sequence[tuple[PastScenario, PastRun]]) -> list[str]:
+    """Format one objective's trend: a heading with a sparkline and the limit, and a table row for each run."""
     told = [(past, run, one) for past, run in runs for one in run.objectives if one.name == name]
     ends = [end for _, _, one in told for end in (one.lo, one.hi, one.limit) if end is not None]
     scale = max(ends, default=0) or 1
@@ -127,16 +131,20 @@ def _objective_lines(name: str, runs: Sequence[tuple[PastScenario, PastRun]]) ->
 
 
 def _middle(one: PastObjective) -> int | None:
+    """Return the middle of an objective's measured interval in ns, its lower bound if it is open, or None."""
     return None if one.lo is None else (one.lo + (one.lo if one.hi is None else one.hi)) // 2
 
 
 def sparkline(values: Iterable[int | None], scale: int) -> str:
-    """One character a value; a blank where there is none."""
+    """Return one bar character for each value, scaled from 0 to ``scale``, or a space for a missing value."""
     return "".join(" " if value is None else _DOTS[min(len(_DOTS) - 1, value * len(_DOTS) // scale)] for value in values)
 
 
 def interval_bar(one: PastObjective, scale: int) -> str:
-    """``·`` up to the time, ``█`` where it lies, ``▸`` where it is open, ``│`` at the limit."""
+    """Draw an objective's measured time as a text bar from 0 to ``scale`` ns.
+
+    ``█`` marks the interval, ``▸`` an interval without an end, and ``│`` the limit.
+    """
     cells = ["·"] * _BAR
     if one.lo is not None:
         last = _BAR - 1 if one.hi is None else _cell(one.hi, scale)
@@ -148,11 +156,12 @@ def interval_bar(one: PastObjective, scale: int) -> str:
 
 
 def _cell(value: int, scale: int) -> int:
+    """Return the index of the character at which a value lies in a text bar from 0 to ``scale``."""
     return min(_BAR - 1, value * _BAR // scale)
 
 
 def compared_lines(compared: Sequence[ObjectiveDifference], *, names: tuple[str, str]) -> list[str]:
-    """Two sides beside each other, one line for each scenario and objective."""
+    """Format a comparison of two sets of results as a table, with one row for each scenario and objective."""
     head = ("scenario", "objective", *(one_line(name) for name in names), "difference")
     rows = [
         (one.scenario, one.objective or "(verdict)", _side(one.before), _side(one.after), one.difference) for one in compared
@@ -161,6 +170,7 @@ def compared_lines(compared: Sequence[ObjectiveDifference], *, names: tuple[str,
 
 
 def _side(side: Side | None) -> str:
+    """Format one side of a comparison as its verdict and measured time, or as "missing"."""
     if side is None:
         return "missing"
     took = f" {time_text(side.lo, side.hi)}" if side.lo is not None else ""

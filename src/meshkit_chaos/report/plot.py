@@ -1,8 +1,8 @@
-"""One indicator over time as a drawing. Pure.
+"""An SVG chart of one indicator over the time of a run.
 
-From top to bottom: a row for each measured objective (from the act it counts from, over the interval in which the indicator
-came back, with its limit), the values as steps with the band, a ribbon of good, bad and unknown, and the time axis. Robust for
-no points, one point, equal values, values that are not numbers, and very many points.
+From top to bottom, it has a row for each measured objective (the injection or revert, the recovery interval and the limit), the
+values as a step line with the threshold, a ribbon of good, bad and unknown periods, and the time axis. It handles no points,
+one point, equal values, NaN, and very many points.
 """
 
 from __future__ import annotations
@@ -25,16 +25,16 @@ _ROW: Final = 32
 _BODY: Final = 92
 _RIBBON: Final = 10
 _TICKS: Final = 22
-_LABEL: Final = 24  # percent: the room that the numbers of a mark need on the smallest screen
-_NARROW: Final = 0.5  # percent: two flags nearer than this are one
-_WIDE: Final = 10_000  # the inner coordinates of the value line, stretched to the drawing's width
+_LABEL: Final = 24  # percent of the width that a label needs on the smallest screen
+_NARROW: Final = 0.5  # percent; closer flags are drawn as one
+_WIDE: Final = 10_000  # the step line's own coordinates, stretched to the chart's width
 
 
 class PlotMark(Struct, frozen=True, kw_only=True):
-    """A measured objective on a plot.
+    """A measured objective to draw on an indicator's chart.
 
-    It counts from an act that began and was acknowledged at ``acted``; the indicator was back within ``[lo, hi]`` (``hi`` None:
-    never seen). ``limit_ns`` later it was due: as the act is an interval, so is that instant.
+    ``acted``: when the injection or revert started and was acknowledged. The indicator recovered within ``[lo, hi]``, and
+    ``hi`` is None if no recovery was seen. The deadline is ``limit_ns`` after ``acted``, so it is an interval too.
     """
 
     name: str
@@ -50,7 +50,7 @@ class PlotMark(Struct, frozen=True, kw_only=True):
 def indicator_plot(
     plot: Plot, *, axis: TimeAxis, marks: Sequence[PlotMark] = (), windows: Sequence[tuple[int, int]] = (), class_: str = "plot"
 ) -> Markup:
-    """Draw it. ``windows`` are the spans in which a fault was in force."""
+    """Draw an indicator's values over time as SVG, with measured objectives. ``windows``: when a fault was active."""
     top = len(marks) * _ROW + 6
     bottom = top + _BODY
     runs = steps(thinned(plot.points, axis))
@@ -74,7 +74,7 @@ def indicator_plot(
 
 
 def in_words(plot: Plot, *, axis: TimeAxis) -> str:
-    """What the drawing shows, for those who do not see it."""
+    """Return the alternative text of an indicator's chart, which lists the periods in which it was not good."""
     found = stretches(plot.points)
     parts = [
         f"{stretch.state} from {since(stretch.start, axis.zero)} to {since(stretch.end, axis.zero)}"
@@ -87,10 +87,12 @@ def in_words(plot: Plot, *, axis: TimeAxis) -> str:
 
 
 def _bounds(band: Band) -> tuple[float, ...]:
+    """Return the one or two boundary values of an indicator's threshold."""
     return (band.value,) if band.upper is None else (band.value, band.upper)
 
 
 def _grid(axis: TimeAxis, scale: ValueAxis) -> list[Markup]:
+    """Draw the SVG grid lines of the chart, and the labels of its value axis."""
     lines = [svg.vertical(axis.at(t), top=scale.top, bottom=scale.bottom, class_="grid") for t, _ in axis.ticks()]
     for value, label in scale.ticks():
         y = scale.at(value)
@@ -100,7 +102,7 @@ def _grid(axis: TimeAxis, scale: ValueAxis) -> list[Markup]:
 
 
 def time_ticks(axis: TimeAxis, *, y: float) -> list[Markup]:
-    """Labels of the time axis; those at its ends stay inside."""
+    """Draw the SVG tick labels of a time axis at height ``y``, keeping the outer ones inside the chart."""
     labels = axis.ticks()
     return [
         svg.text(label, x=axis.at(t), y=y, anchor=_anchor(axis.at(t)), class_="tick" + (" minor" if index % 2 else ""))
@@ -109,11 +111,12 @@ def time_ticks(axis: TimeAxis, *, y: float) -> list[Markup]:
 
 
 def _anchor(x: float) -> str:
+    """Return the SVG text anchor that keeps a label at ``x`` percent inside the chart."""
     return "start" if x < 3 else "end" if x > 97 else "middle"
 
 
 def _band(band: Band, scale: ValueAxis) -> list[Markup]:
-    """The good values as a strip; a single good value as a strip thick enough to see."""
+    """Draw the range of good values as an SVG strip. A single good value gets a strip that is thick enough to see."""
     edge = scale.at(band.value)
     if band.upper is not None:
         top, bottom = scale.at(band.upper), edge
@@ -132,25 +135,30 @@ def _band(band: Band, scale: ValueAxis) -> list[Markup]:
 
 
 def _shade(axis: TimeAxis, stretch: Stretch, *, top: float, bottom: float) -> Markup:
+    """Draw the shaded background for a period in which the indicator was bad or unknown."""
     x = axis.at(stretch.start)
     title = f"{stretch.state} from {since(stretch.start, axis.zero)} to {since(stretch.end, axis.zero)}"
     return svg.rect(x, axis.at(stretch.end) - x, y=top, height=bottom - top, class_=f"shade {stretch.state}", title=title)
 
 
 def _fault_shade(axis: TimeAxis, window: tuple[int, int], *, top: float, bottom: float) -> Markup:
+    """Draw the shaded background for a period in which a fault was active."""
     x = axis.at(window[0])
     return svg.rect(x, axis.at(window[1]) - x, y=top, height=bottom - top, class_="in-force", title="a fault is active")
 
 
 def _ribbon(axis: TimeAxis, stretch: Stretch, *, y: float) -> Markup:
-    """Good is thin, bad is thick, unknown is hatched: told by form, not by colour alone."""
+    """Draw one period of the state ribbon: thin for good, thick for bad and hatched for unknown.
+
+    The shapes convey the state without relying on colour.
+    """
     x = axis.at(stretch.start)
     thickness = 2 if stretch.state == "good" else 8
     return svg.rect(x, axis.at(stretch.end) - x, y=y + (8 - thickness) / 2, height=thickness, class_=f"ribbon {stretch.state}")
 
 
 def _line(runs: Sequence[Sequence[tuple[int, float]]], *, axis: TimeAxis, scale: ValueAxis) -> Markup:
-    """The values as steps, in a drawing of its own that is stretched sideways; the stroke keeps its width."""
+    """Draw the values as a step line, in a nested SVG that stretches horizontally without changing the stroke width."""
     path = " ".join(_steps_path(run, axis=axis, scale=scale) for run in runs)
     height = f"{scale.bottom + 4:g}"
     line = svg.element("path", d=path, class_="line", vector_effect="non-scaling-stroke")
@@ -166,13 +174,14 @@ def _line(runs: Sequence[Sequence[tuple[int, float]]], *, axis: TimeAxis, scale:
 
 
 def _steps_path(run: Sequence[tuple[int, float]], *, axis: TimeAxis, scale: ValueAxis) -> str:
+    """Return the SVG path data for a step line through these (time, value) points."""
     places = [(round(axis.at(t) * _WIDE / 100), f"{scale.at(value):.1f}") for t, value in run]
     (x, y), rest = places[0], places[1:]
     return f"M{x} {y}" + "".join(f"H{x}V{y}" for x, y in rest)
 
 
 def _mark(axis: TimeAxis, mark: PlotMark, *, row: int, bottom: float) -> list[Markup]:
-    """One objective: a dimension line from the act, the interval as a block, the limit as a flag, and the numbers in words."""
+    """Draw a measured objective: a line from the injection or revert, the recovery interval, the limit and a label."""
     y = row * _ROW + 22
     start, acted, lo = (axis.at(t) for t in (*mark.acted, mark.lo))
     hi = 100.0 if mark.hi is None else axis.at(mark.hi)
@@ -195,11 +204,12 @@ def _mark(axis: TimeAxis, mark: PlotMark, *, row: int, bottom: float) -> list[Ma
 
 
 def _due(mark: PlotMark) -> tuple[int, int]:
+    """Return the earliest and latest time at which an objective's limit expires."""
     return mark.acted[0] + mark.limit_ns, mark.acted[1] + mark.limit_ns
 
 
 def _limit(axis: TimeAxis, mark: PlotMark, *, y: float, bottom: float) -> list[Markup]:
-    """A flag at the instant it was due, two with a zone between them where the act took its time."""
+    """Draw an objective's deadline as a flag, or as two flags around a zone if the injection or revert took time."""
     first, last = _due(mark)
     if not axis.holds(first):
         return []
@@ -221,9 +231,10 @@ def _limit(axis: TimeAxis, mark: PlotMark, *, y: float, bottom: float) -> list[M
 
 
 def _mark_label(axis: TimeAxis, mark: PlotMark, *, y: float, hi: float) -> list[Markup]:
-    """The numbers stand before the stem, where nothing has happened yet, or else behind the block or behind the flag.
+    """Draw the text with an objective's measured time, where there is space for it.
 
-    Where neither has the room, they stand on the line, before the block.
+    The preferred places are before the injection or revert, then after the recovery interval or the limit, and then before the
+    interval.
     """
     start, (first, last) = axis.at(mark.acted[0]), _due(mark)
     room = not axis.holds(first) or axis.at(first) - hi >= _LABEL
@@ -239,4 +250,5 @@ def _mark_label(axis: TimeAxis, mark: PlotMark, *, y: float, hi: float) -> list[
 
 
 def _nothing(y: float) -> list[Markup]:
+    """Draw the "no data in this period" label at height ``y``."""
     return [svg.text("no data in this period", x=50, y=y, anchor="middle", class_="nothing")]

@@ -1,4 +1,4 @@
-"""How far a run is, folded from its journal entries one by one: what a live view shows. Pure."""
+"""The progress of a run for the live view, accumulated from its journal entries."""
 
 from __future__ import annotations
 
@@ -14,7 +14,10 @@ _NOTHING_YET: Final = NarrativeLine("", "", "noise")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Progress:
-    """``faults`` maps a node to the fault that it holds now; ``indicators`` a name to its latest state."""
+    """The current state of a run, for the live view.
+
+    ``faults``: the description of each active fault, by plan node. ``indicators``: the latest state of each indicator, by name.
+    """
 
     title: str = ""
     began: int | None = None
@@ -30,12 +33,12 @@ class Progress:
 
     @property
     def elapsed(self) -> float:
-        """Seconds since the run began, at the latest instant that is known."""
+        """The seconds from the start of the run to the latest known time."""
         return (self.now - self.began) / 1e9 if self.began is not None else 0.0
 
 
 def advance(progress: Progress, entry: ev.Entry) -> Progress:
-    """The same run after one more entry."""
+    """Return a run's progress after one more journal entry."""
     told = tell(entry.event, roles_by_node=dict(progress.roles), quiet=progress.quiet)
     began = entry.t if progress.began is None else progress.began
     moved = replace(progress, began=began, now=max(entry.t, progress.now))
@@ -47,6 +50,7 @@ def advance(progress: Progress, entry: ev.Entry) -> Progress:
 
 
 def _folded(progress: Progress, event: ev.AnyEvent | ev.Unknown) -> Progress:
+    """Return the progress with its phase, active faults, indicator states or outcome updated by an event."""
     match event:
         case ev.RunStarted(plan=plan):
             return replace(progress, title=plan.scenario.title, roles=tuple(roles(plan).items()), quiet=plan.quiet)
@@ -65,14 +69,16 @@ def _folded(progress: Progress, event: ev.AnyEvent | ev.Unknown) -> Progress:
 
 
 def _without(progress: Progress, node: str) -> tuple[tuple[str, str], ...]:
+    """Return the active faults, except the one that this plan node injected."""
     return tuple(pair for pair in progress.faults if pair[0] != node)
 
 
 def _observed(progress: Progress, event: ev.IndicatorChanged) -> Progress:
+    """Return the progress with an indicator's new state."""
     others = tuple(one for one in progress.indicators if one[0] != event.indicator)
     return replace(progress, indicators=tuple(sorted((*others, (event.indicator, event.state)))))
 
 
 def passed(progress: Progress, now: int) -> Progress:
-    """The same run at a later instant."""
+    """Return a run's progress with its current time moved forward to ``now`` (monotonic ns)."""
     return replace(progress, now=max(now, progress.now))

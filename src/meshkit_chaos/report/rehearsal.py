@@ -1,7 +1,7 @@
-"""Results of scenario tests as documents: text for people, JSON, and JUnit XML for CI.
+"""The results of scenario tests as terminal text, JSON and JUnit XML.
 
-Takes what each test came to and which key objectives no test makes fail; gives text, plain JSON values or UTF-8 XML. Names of
-cases hold no measured number, so that a CI can follow a case over time.
+The reports also list the key objectives that no test makes fail. Case names contain no measured values, so CI can track a case
+over time.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ _SUITE_OF_UNTESTED = "objectives that no test makes fail"
 
 
 class Rehearsal(Struct, frozen=True, kw_only=True):
-    """All tests of one test document. ``strict``: an objective that no test makes fail is a failure."""
+    """The results of all scenario tests in one file. If ``strict``, an objective that no test makes fail is a failure."""
 
     path: str
     results: tuple[Rehearsed, ...]
@@ -33,11 +33,12 @@ class Rehearsal(Struct, frozen=True, kw_only=True):
 
     @property
     def ok(self) -> bool:
+        """Whether all tests passed and, in strict mode, every objective was seen to fail."""
         return all(result.ok for result in self.results) and not (self.strict and self.untested)
 
 
 def rehearsal_text(rehearsal: Rehearsal) -> str:
-    """One line a test, the differences below it, then what no test makes fail, and the sum."""
+    """Format scenario test results as text: each test with its differences, the untested objectives, and a summary."""
     names = [*(result.scenario for result in rehearsal.results), *(found.scenario for found in rehearsal.untested)]
     width = max(map(len, names), default=0)
     lines = [_plain(rehearsal.path)]
@@ -54,12 +55,14 @@ def rehearsal_text(rehearsal: Rehearsal) -> str:
 
 
 def _swept(sweep: Sweep) -> Iterator[str]:
+    """Yield the summary of a sweep over injection offsets, and how many runs would detect its failure."""
     yield sweep.told()
     if (runs := sweep.runs_to_find()) is not None:
         yield f"with `spread: {sweep.cycle}`, {counted(runs, 'run')} would detect this with a probability of 95 %"
 
 
 def _sum(rehearsal: Rehearsal) -> str:
+    """Return the last line of a scenario test report: the test counts, and how many objectives were seen to fail."""
     failed = sum(not result.ok for result in rehearsal.results)
     came = f"{failed} with an unexpected result" if failed else "all as expected"
     seen = rehearsal.objectives - len(rehearsal.untested)
@@ -68,7 +71,7 @@ def _sum(rehearsal: Rehearsal) -> str:
 
 
 def rehearsal_json(rehearsal: Rehearsal) -> dict[str, Any]:
-    """Plain JSON values. ``seen``: verdict, environment and objectives as they came out."""
+    """Convert the results of a scenario test file to JSON values."""
     return {
         "schema": 1,
         "file": rehearsal.path,
@@ -80,6 +83,7 @@ def rehearsal_json(rehearsal: Rehearsal) -> dict[str, Any]:
 
 
 def _result(result: Rehearsed) -> dict[str, Any]:
+    """Convert one scenario test's result to JSON values, with the expected and the actual (``seen``) outcome."""
     verdict = result.verdict
     told = {"moments": _moments(result.sweep)} if result.sweep is not None else {}
     return {
@@ -101,7 +105,7 @@ def _result(result: Rehearsed) -> dict[str, Any]:
 
 
 def _moments(sweep: Sweep) -> dict[str, Any]:
-    """The sweep over a cycle of the mesh: the share of moments at which the scenario fails, and what came of each (ns)."""
+    """Convert a sweep over injection offsets to JSON values: the failing share, and each offset (ns) and verdict."""
     return {
         "cycle": sweep.cycle.ns,
         "failing": sweep.share("fail"),
@@ -112,7 +116,7 @@ def _moments(sweep: Sweep) -> dict[str, Any]:
 
 
 def rehearsal_junit(rehearsals: tuple[Rehearsal, ...]) -> bytes:
-    """One suite a test document, one case a test; in a suite of its own, objectives that no test makes fail."""
+    """Render scenario test results as JUnit XML, with a suite per file, and another for its untested objectives."""
     root = ET.Element("testsuites", name="meshkit-chaos test")
     for rehearsal in rehearsals:
         root.append(_suite(rehearsal.path, list(_cases(rehearsal))))
@@ -126,6 +130,7 @@ def rehearsal_junit(rehearsals: tuple[Rehearsal, ...]) -> bytes:
 
 
 def _suite(name: str, cases: list[ET.Element]) -> ET.Element:
+    """Build a JUnit suite from test cases, with its test and failure counts."""
     suite = ET.Element("testsuite", name=_xml(name))
     suite.extend(cases)
     suite.set("tests", str(len(cases)))
@@ -134,6 +139,7 @@ def _suite(name: str, cases: list[ET.Element]) -> ET.Element:
 
 
 def _cases(rehearsal: Rehearsal) -> Iterator[ET.Element]:
+    """Yield a JUnit case for each scenario test, which fails if the result differs from the expectation."""
     for result in rehearsal.results:
         case = ET.Element("testcase", classname=_xml(result.scenario), name=_xml(result.test.name))
         case.set("file", _xml(rehearsal.path))
@@ -145,6 +151,7 @@ def _cases(rehearsal: Rehearsal) -> Iterator[ET.Element]:
 
 
 def _untested_cases(rehearsal: Rehearsal) -> Iterator[ET.Element]:
+    """Yield a JUnit case for each objective that no test makes fail. It is a failure only in strict mode."""
     for found in rehearsal.untested:
         case = ET.Element("testcase", classname=_xml(found.scenario), name=_xml(found.objective))
         said = "no test makes this objective fail, so it may be unable to fail"
@@ -156,12 +163,15 @@ def _untested_cases(rehearsal: Rehearsal) -> Iterator[ET.Element]:
 
 
 def _plain(text: str) -> str:
+    """Return text as one line without unprintable characters."""
     return visible(one_line(text))
 
 
 def _xml(text: str) -> str:
+    """Return text as one line that is valid in an XML attribute."""
     return legal(one_line(text))
 
 
 def _xml_text(text: str) -> str:
+    """Return text without the characters that XML does not allow, keeping its line breaks."""
     return legal(text)

@@ -1,7 +1,4 @@
-"""The drawings of one run on one time axis: its course, and every indicator with what was measured on it. Pure.
-
-Takes a ``RunReport``; gives the prepared drawings that the HTML report places.
-"""
+"""The charts of one run for the HTML report, on a shared time axis: its timeline, and a plot of each indicator."""
 
 from __future__ import annotations
 
@@ -23,10 +20,12 @@ from meshkit_chaos.report.timeline import time_line
 from meshkit_chaos.report.wording import interval, limit, seconds
 from meshkit_chaos.report.zoom_ranges import Part, parts
 
-_SPECK: Final = 0.05  # of the width: a recovery shorter than this is drawn again, larger
+_SPECK: Final = 0.05  # of the axis; shorter recoveries get a close-up
 
 
 class PlotView(Struct, frozen=True, kw_only=True):
+    """An indicator's chart for the HTML report, with its labels and close-ups of short recoveries."""
+
     name: str
     query: str
     band: str
@@ -36,7 +35,10 @@ class PlotView(Struct, frozen=True, kw_only=True):
 
 
 class CourseView(Struct, frozen=True, kw_only=True):
-    """The drawings of one run, on one time axis, in seconds from ``zero``. ``parts``: where one may look closer."""
+    """The timeline and indicator charts of one run, on one time axis in seconds from ``zero``.
+
+    ``parts``: the time ranges that the zoom buttons offer.
+    """
 
     start: str
     end: str
@@ -48,7 +50,10 @@ class CourseView(Struct, frozen=True, kw_only=True):
 
 
 def axis_of(record: Record) -> TimeAxis:
-    """From the baseline to the last thing that was watched; deployment and teardown would only squeeze what matters."""
+    """Return the time axis for a run's charts, from the baseline to the last observed phase.
+
+    Deployment and teardown are excluded, because they would compress the interesting part.
+    """
     if not record.entries:
         return TimeAxis(start=0, end=1, zero=0)
     spans = [span for span in phase_spans(record) if span.phase not in ("deploy", "prerequisites", "teardown")]
@@ -60,7 +65,7 @@ def axis_of(record: Record) -> TimeAxis:
 
 
 def course_of(run: RunReport, *, axis: TimeAxis) -> CourseView:
-    """Draw everything of one run that has a place in time."""
+    """Draw a run's timeline, its indicator charts and its host load charts on one time axis."""
     record = run.record
     windows = fault_windows(record)
     spans = phase_spans(record)
@@ -79,7 +84,7 @@ def course_of(run: RunReport, *, axis: TimeAxis) -> CourseView:
 
 
 def _marks(run: RunReport, indicator: str = "") -> tuple[PlotMark, ...]:
-    """Everything that was measured as a time, or what was on one indicator."""
+    """Return a chart mark for each of a run's timed findings, optionally only for one indicator."""
     return tuple(
         _mark(finding, finding.measured, acted=acted(run.record, finding))
         for finding in run.verdict.findings
@@ -88,6 +93,7 @@ def _marks(run: RunReport, indicator: str = "") -> tuple[PlotMark, ...]:
 
 
 def _plot_view(plot: Plot, *, run: RunReport, axis: TimeAxis, in_force: tuple[tuple[int, int], ...]) -> PlotView:
+    """Draw one indicator's chart, with close-ups of short recoveries. ``windows``: when a fault was active."""
     marks = _marks(run, plot.indicator)
     return PlotView(
         name=one_line(plot.indicator),
@@ -104,7 +110,7 @@ def _plot_view(plot: Plot, *, run: RunReport, axis: TimeAxis, in_force: tuple[tu
 
 
 def _close(axis: TimeAxis, mark: PlotMark) -> TimeAxis | None:
-    """The time round one recovery, where the whole run is so long that it would be a speck."""
+    """Return a time axis zoomed in on one recovery, or None unless the recovery is too short to see on the full axis."""
     start = mark.acted[0]
     took = max((mark.hi if mark.hi is not None else mark.lo) - start, 10**6)
     nothing_to_see = mark.hi is not None and mark.hi <= mark.acted[1]
@@ -116,7 +122,10 @@ def _close(axis: TimeAxis, mark: PlotMark) -> TimeAxis | None:
 
 
 def acted(record: Record, finding: Finding) -> tuple[int, int]:
-    """When the act that an objective counts from began and was acknowledged; without it, when its window opened."""
+    """Return when the injection or revert that a finding is measured from started and was acknowledged.
+
+    If there is none, both times are the start of the measurement window.
+    """
     objectives = record.started.plan.scenario.objectives if record.started else ()
     acts = next((acts_of(record, objective, objectives) for objective in objectives if objective.id == finding.id), ())
     known = [act for act in acts if not isinstance(act, str)]
@@ -128,7 +137,7 @@ def acted(record: Record, finding: Finding) -> tuple[int, int]:
 
 
 def _mark(finding: Finding, measured: Measurement, *, acted: tuple[int, int]) -> PlotMark:
-    """Place a measurement on the clock of the run; what recovered before the act counts from the act."""
+    """Convert a finding's measurement to a chart mark in run time, starting no earlier than the injection or revert."""
     hi = None if measured.hi is None else acted[0] + measured.hi
     lo, hi = measured.recovered if measured.recovered and hi is not None else (acted[1] + measured.lo, hi)
     lo = max(lo, acted[0])

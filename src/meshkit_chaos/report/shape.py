@@ -1,4 +1,4 @@
-"""From points to what is drawn: fewer points that look the same, and stretches of one state. Pure."""
+"""Reduction of an indicator's samples for plotting: downsampled points, step lines, and periods of equal state."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ from meshkit_chaos.report.model import PointLike
 from meshkit_chaos.slo import Goodness
 
 COLUMNS = 1_200
-"""No drawing is wider than about so many pixels; what falls into one column cannot be told apart."""
+"""The approximate maximum width of a chart in pixels. Points within one column cannot be distinguished."""
 
 
 class Stretch(Struct, frozen=True):
-    """A time in which an indicator was in one state throughout."""
+    """A period in which an indicator was continuously good, bad or unknown."""
 
     state: Goodness
     start: int
@@ -25,7 +25,10 @@ class Stretch(Struct, frozen=True):
 
 
 def stretches(points: Sequence[PointLike]) -> tuple[Stretch, ...]:
-    """A point speaks until the next one; the last one speaks for its own round only."""
+    """Merge consecutive samples of equal state into periods.
+
+    Each sample lasts until the next one, and the last sample until its own end.
+    """
     if not points:
         return ()
     ends = [point.tick for point in points[1:]] + [max(points[-1].end, points[-1].tick)]
@@ -42,7 +45,7 @@ _WORSE = {"good": 0, "unknown": 1, "bad": 2}
 
 
 def drawn(several: Iterable[Stretch], axis: TimeAxis) -> tuple[Stretch, ...]:
-    """Only what the axis shows, and neighbours too short for a column as one in their worst state: none can be told apart."""
+    """Drop periods outside the axis, and merge neighbours narrower than a pixel column into one with the worst state."""
     column = max((axis.end - axis.start) // COLUMNS, 1)
     out: list[Stretch] = []
     for stretch in several:
@@ -57,7 +60,10 @@ def drawn(several: Iterable[Stretch], axis: TimeAxis) -> tuple[Stretch, ...]:
 
 
 def thinned(points: Sequence[PointLike], axis: TimeAxis) -> tuple[PointLike, ...]:
-    """Keep the first, lowest, highest and last point of each column, and every edge of a gap: a step line looks the same."""
+    """Keep the first, lowest, highest and last point of each pixel column, and the edges of gaps.
+
+    The step line of the result looks the same as that of all points.
+    """
     kept: list[PointLike] = []
     inside = [point for index, point in enumerate(points) if _touches(points, index=index, axis=axis)]
     for _, column in groupby(inside, key=lambda point: _column(point, axis)):
@@ -72,13 +78,14 @@ def thinned(points: Sequence[PointLike], axis: TimeAxis) -> tuple[PointLike, ...
 
 
 def _touches(points: Sequence[PointLike], *, index: int, axis: TimeAxis) -> bool:
-    """Whether a point's step is seen, or it ends one that is: the first point behind the axis still counts."""
+    """Return whether the point at ``index`` affects the visible step line, as the first point beyond the axis does."""
     until = points[index + 1].tick if index + 1 < len(points) else points[index].end
     since = points[index - 1].tick if index else points[index].tick
     return since <= axis.end and until >= axis.start
 
 
 def _column(point: PointLike, axis: TimeAxis) -> tuple[int, bool, bool]:
+    """Return the key that groups points for downsampling: the pixel column, whether on the axis, and whether finite."""
     return int(axis.at(point.tick) * COLUMNS / 100), axis.holds(point.tick), _finite(point)
 
 
@@ -87,7 +94,7 @@ def _finite(point: PointLike) -> bool:
 
 
 def steps(points: Sequence[PointLike]) -> tuple[tuple[tuple[int, float], ...], ...]:
-    """Unbroken runs of ``(instant, value)``, each ended by the instant at which its last value ceases to speak."""
+    """Split samples at missing values into segments of ``(time, value)``, each extended to when its last value ends."""
     runs: list[tuple[tuple[int, float], ...]] = []
     open_run: list[tuple[int, float]] = []
     for point in points:

@@ -1,4 +1,4 @@
-"""The course of a run as a drawing: its phases, and each fault from its intent to the end of its revert. Pure."""
+"""SVG charts of a run's phases and faults over time, and of an objective's measured times against its limit."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from meshkit_chaos.report.wording import interval, limit, seconds
 
 _PHASES: Final = 24
 _LANE: Final = 38
-_LETTER: Final = 7.2  # pixels of one letter, a little too wide rather than too narrow
+_LETTER: Final = 7.2  # pixels, slightly overestimated
 _DESK: Final = 900.0
 _PHONE: Final = 330.0
 _ACTIVE: Final = frozenset({"inject", "hold", "revert"})
@@ -26,7 +26,7 @@ _ACTIVE: Final = frozenset({"inject", "hold", "revert"})
 def time_line(
     phases: Sequence[PhaseSpan], *, windows: Sequence[FaultWindow], axis: TimeAxis, roles_by_node: Mapping[str, str]
 ) -> Markup:
-    """Draw it; a lane for each fault, in order of intent."""
+    """Draw a run's timeline as SVG: a row of phases, and a lane for each fault in order of injection."""
     height = _PHASES + 8 + len(windows) * _LANE
     lanes = [
         part
@@ -45,12 +45,14 @@ def time_line(
 
 
 def _in_words(phases: Sequence[PhaseSpan], windows: Sequence[FaultWindow], *, axis: TimeAxis) -> str:
+    """Return the alternative text of a run's timeline, which lists its phases and faults with their times."""
     told = [f"{span.phase} from {since(span.start, axis.zero)} to {since(span.end, axis.zero)}" for span in phases]
     told += [_fault_in_words(window, axis=axis) for window in windows]
     return "Timeline of the run: " + "; ".join(told) + "."
 
 
 def _fault_in_words(window: FaultWindow, *, axis: TimeAxis) -> str:
+    """Describe when a fault was started, acknowledged and reverted, relative to the axis's zero."""
     name = f"{window.fault} {members_text(window.members)} started at {since(window.intended, axis.zero)}"
     acked = "never acknowledged" if window.injected is None else f"acknowledged at {since(window.injected, axis.zero)}"
     undone = "never reverted" if window.reverted is None else f"reverted at {since(window.reverted, axis.zero)}"
@@ -58,7 +60,7 @@ def _fault_in_words(window: FaultWindow, *, axis: TimeAxis) -> str:
 
 
 def _phase(span: PhaseSpan, *, axis: TimeAxis) -> Markup:
-    """A block with its name, as far as it fits; the name of a block too narrow for it is only a tool tip."""
+    """Draw a phase as an SVG block with its name. If the block is too narrow, the name is only a tooltip."""
     x = axis.at(span.start)
     width = axis.at(span.end) - x
     wanted = len(span.phase) * _LETTER + 10
@@ -72,7 +74,7 @@ def _phase(span: PhaseSpan, *, axis: TimeAxis) -> Markup:
 
 
 def _lane(window: FaultWindow, *, axis: TimeAxis, y: float, role: str) -> list[Markup]:
-    """Full where the fault was in force, hatched while it was being injected or undone, open where it was never undone."""
+    """Draw a fault's lane: solid while it was active, hatched during injection and revert, and open if never reverted."""
     injected = window.injected if window.injected is not None else window.intended
     back = window.revert_intended if window.revert_intended is not None else window.reverted
     end = window.reverted if window.reverted is not None else axis.end
@@ -94,13 +96,17 @@ def _lane(window: FaultWindow, *, axis: TimeAxis, y: float, role: str) -> list[M
 
 
 def _block(axis: TimeAxis, start: int, end: int, *, y: float, class_: str, title: str) -> Markup:
+    """Draw one segment of a fault's lane as an SVG rectangle, with its times in a tooltip."""
     x = axis.at(start)
     tip = f"{title} from {since(start, axis.zero)} to {since(end, axis.zero)}"
     return svg.rect(x, axis.at(end) - x, y=y + 19, height=12, class_=class_, title=tip)
 
 
 def interval_bar(measured: Sequence[tuple[Measurement, VerdictName]]) -> Markup:
-    """The intervals of one objective's runs against its limit: at three quarters of the width, unless more is needed."""
+    """Draw an objective's measured time in each run as an SVG bar against its limit.
+
+    The limit is at three quarters of the width, unless longer times need more space.
+    """
     due = max((m.limit for m, _ in measured), default=0)
     reach = max((m.lo if m.hi is None else m.hi for m, _ in measured), default=0)
     full = max(due * 4 / 3, reach * 1.08, 1.0)

@@ -1,4 +1,4 @@
-"""What the HTML report shows, prepared: every text and drawing the template places. Pure; the template decides nothing."""
+"""The view models of the HTML report, with every text and chart prepared so that the template needs no logic."""
 
 from __future__ import annotations
 
@@ -41,6 +41,8 @@ _OPEN_RUNS: Final = 3
 
 
 class ObjectiveRow(Struct, frozen=True, kw_only=True):
+    """One objective in the HTML report's scenario table: its verdict, measured time, limit and bar chart."""
+
     name: str
     verdict: VerdictName
     bar: Markup | None
@@ -49,6 +51,8 @@ class ObjectiveRow(Struct, frozen=True, kw_only=True):
 
 
 class ScenarioRow(Struct, frozen=True, kw_only=True):
+    """One scenario in the HTML report's overview table, with its objectives and its injection offset chart."""
+
     scenario: str
     title: str
     verdict: VerdictName
@@ -63,6 +67,8 @@ class ScenarioRow(Struct, frozen=True, kw_only=True):
 
 
 class FindingRow(Struct, frozen=True, kw_only=True):
+    """One finding of a run in the HTML report. ``evidence`` pairs journal sequence numbers with page anchors."""
+
     name: str
     about: str
     verdict: VerdictName
@@ -74,6 +80,8 @@ class FindingRow(Struct, frozen=True, kw_only=True):
 
 
 class EventRow(Struct, frozen=True, kw_only=True):
+    """One journal event in a run's event list in the HTML report."""
+
     seq: int
     anchor: str
     at: str
@@ -85,7 +93,7 @@ class EventRow(Struct, frozen=True, kw_only=True):
 
 
 class RunView(Struct, frozen=True, kw_only=True):
-    """One run as the page shows it, every text ready to be placed. ``further``: findings that need no attention."""
+    """One run as the HTML report shows it, with all texts prepared. ``further``: the findings that need no attention."""
 
     anchor: str
     scenario: str
@@ -109,7 +117,7 @@ class RunView(Struct, frozen=True, kw_only=True):
 
 
 def scenario_rows(report: InvocationReport) -> tuple[ScenarioRow, ...]:
-    """Every announced scenario, most urgent first."""
+    """Build the HTML report's table row for every announced scenario, most urgent first."""
     invocation = report.invocation
     ordered = sorted(invocation.scenarios, key=lambda repetition: (URGENCY[repetition.verdict], not repetition.flaky))
     return tuple(
@@ -119,6 +127,7 @@ def scenario_rows(report: InvocationReport) -> tuple[ScenarioRow, ...]:
 
 
 def _scenario_row(repetition: Repetition, runs: tuple[Verdict, ...]) -> ScenarioRow:
+    """Build a scenario's row for the HTML report's overview table."""
     missing = len(set(repetition.runs) - {run.run for run in runs})
     told = counted(len(runs), "run") + (f", {missing} without a result" if missing else "")
     return ScenarioRow(
@@ -137,7 +146,7 @@ def _scenario_row(repetition: Repetition, runs: tuple[Verdict, ...]) -> Scenario
 
 
 def _objective_rows(repetition: Repetition, runs: tuple[Verdict, ...]) -> tuple[ObjectiveRow, ...]:
-    """One row an objective, with the intervals of all runs; those that are not measured as a time have no bar."""
+    """Build one table row per objective of a scenario, combining the findings of all runs."""
     found: dict[str, list[Finding]] = {}
     for run in runs:
         for finding in run.findings:
@@ -147,6 +156,7 @@ def _objective_rows(repetition: Repetition, runs: tuple[Verdict, ...]) -> tuple[
 
 
 def _objective_row(name: str, *, repetition: Repetition, found: list[Finding]) -> ObjectiveRow:
+    """Build an objective's table row from its findings in all runs. It has a bar only if a time was measured."""
     worst = min(found, key=lambda finding: URGENCY[finding.verdict])
     verdict = repetition.objectives.get(name, worst.verdict)
     measured = [(finding.measured, finding.verdict) for finding in found if finding.measured is not None]
@@ -161,6 +171,7 @@ def _objective_row(name: str, *, repetition: Repetition, found: list[Finding]) -
 
 
 def _share_text(finding: Finding) -> str:
+    """Format the share of the observed time in which a finding's indicator was bad, or return "not measured"."""
     share = finding.share
     if share is None or not share.observed:
         return "not measured"
@@ -168,7 +179,7 @@ def _share_text(finding: Finding) -> str:
 
 
 def run_views(report: InvocationReport) -> tuple[RunView, ...]:
-    """Every run that has a verdict, in the order of the scenario table; those without a record only in words."""
+    """Build the HTML view of every run that has a verdict, most urgent first. A run without a record has no charts."""
     records = {run.verdict.run: run for run in report.runs}
     several = {run.scenario: 0 for run in report.invocation.runs}
     for run in report.invocation.runs:
@@ -186,6 +197,7 @@ def run_views(report: InvocationReport) -> tuple[RunView, ...]:
 
 
 def _run_view(run: RunReport, *, file: str, several: bool, opened: bool) -> RunView:
+    """Build one run's section of the HTML report. ``repeated``: its scenario has several runs."""
     verdict, record = run.verdict, run.record
     axis = axis_of(record)
     events, note = _event_rows(run, axis=axis)
@@ -215,15 +227,17 @@ def _run_view(run: RunReport, *, file: str, several: bool, opened: bool) -> RunV
 
 
 def _taken_as_read(row: FindingRow) -> bool:
-    """What held and is not an objective: needed for a pass, but nobody reads it first."""
+    """Return whether a finding passed and is not about an objective, so the report need not show it prominently."""
     return row.verdict == "pass" and row.about != "objective"
 
 
 def _reading_order(verdict: Verdict) -> list[Finding]:
+    """Return a run's findings, most urgent first, with objectives first among equals and informational ones last."""
     return sorted(verdict.findings, key=lambda f: (f.informational, URGENCY[f.verdict], f.about != "objective"))
 
 
 def _finding_row(finding: Finding, *, record: Record, linked: dict[int, str]) -> FindingRow:
+    """Build a finding's row for the HTML report. ``anchors`` maps journal sequence numbers to page anchors."""
     return FindingRow(
         name=one_line(finding.id),
         about=finding.about,
@@ -237,6 +251,7 @@ def _finding_row(finding: Finding, *, record: Record, linked: dict[int, str]) ->
 
 
 def _measured_facts(measured: Measurement, *, began: int) -> tuple[str, ...]:
+    """Return phrases for a timed measurement: its interval, resolution, onset, flaps, overshoot and bad time."""
     facts = [f"{interval(measured)} (limit {limit(measured)})", f"resolution {seconds(measured.resolution)}"]
     if measured.onset is not None:
         after = measured.onset - began
@@ -253,6 +268,7 @@ def _measured_facts(measured: Measurement, *, began: int) -> tuple[str, ...]:
 
 
 def _share_facts(finding: Finding) -> tuple[str, ...]:
+    """Return phrases for a ``stay`` finding: the bad and allowed share, the longest outage, and the unknown time."""
     share = finding.share
     if share is None:
         return ()
@@ -265,7 +281,10 @@ def _share_facts(finding: Finding) -> tuple[str, ...]:
 
 
 def _event_rows(run: RunReport, *, axis: TimeAxis) -> tuple[tuple[EventRow, ...], str]:
-    """Every event but the flushed sample blocks, which are only counted unless a finding points at one."""
+    """Return the rows of a run's event list, and a note about the omitted events.
+
+    Flushed sample blocks, and events beyond ``MAX_EVENTS``, are only counted unless a finding cites them.
+    """
     evidence = {seq for finding in run.verdict.findings for seq in finding.evidence}
     by_node = roles(run.record.started.plan) if run.record.started else {}
     alone = run.record.started is not None and run.record.started.plan.quiet
@@ -292,16 +311,17 @@ def _event_rows(run: RunReport, *, axis: TimeAxis) -> tuple[tuple[EventRow, ...]
 
 
 def _kind(event: ev.AnyEvent | ev.Unknown) -> str:
+    """Return the name of an event's type, as the journal records it."""
     return event.kind if isinstance(event, ev.Unknown) else str(event.__struct_config__.tag)
 
 
 def _began(started: ev.RunStarted) -> str:
-    """When; a simulated mesh has a calendar of its own."""
+    """Format a run's start time in UTC, noting if it is the virtual time of a simulation."""
     return _wall(started.wall_ns) + (" in virtual time" if is_virtual(started.plan.environment) else "")
 
 
 def _facts(run: RunReport) -> tuple[tuple[str, str], ...]:
-    """What one needs to know to repeat the run or to doubt it."""
+    """Return a run's metadata as label and value pairs, such as its seed, build, environment and binaries."""
     verdict, started = run.verdict, run.record.started
     facts = [
         ("run", verdict.run),
@@ -329,7 +349,7 @@ def _facts(run: RunReport) -> tuple[tuple[str, str], ...]:
 
 
 def _executables(run: RunReport) -> dict[str, str]:
-    """What is known of verified binaries, by digest."""
+    """Return a description of each verified binary that a run deployed, by digest."""
     deployed = run.record.last(ev.DeployDone)
     members = deployed[1].members if deployed is not None else ()
     found = [member.executable for member in members if member.executable is not None]
@@ -337,7 +357,7 @@ def _executables(run: RunReport) -> dict[str, str]:
 
 
 def _by_digest(binaries: dict[str, str]) -> list[tuple[str, str]]:
-    """Members that run the same executable share one line."""
+    """Return each binary's digest with the comma-separated names of the members that run it."""
     members: dict[str, list[str]] = {}
     for member, digest in binaries.items():
         members.setdefault(digest, []).append(member)
@@ -345,4 +365,5 @@ def _by_digest(binaries: dict[str, str]) -> list[tuple[str, str]]:
 
 
 def _wall(wall_ns: int) -> str:
+    """Format a wall-clock time in ns as a UTC date and time, to the second."""
     return datetime.fromtimestamp(wall_ns // 10**9, tz=UTC).strftime("%Y-%m-%d %H:%M:%S UTC")

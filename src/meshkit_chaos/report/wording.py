@@ -1,4 +1,4 @@
-"""The words, signs and numbers that all reports share, so that one thing is called one name everywhere. Pure."""
+"""The labels, symbols, sentences and number formats that all reports share, so that they use the same terms."""
 
 from __future__ import annotations
 
@@ -55,12 +55,12 @@ OUTCOME: Final[dict[OutcomeName, str]] = {
     "crashed": "the run crashed",
     "not-run": "the run never started",
 }
-# The order in which people should read: what needs them most comes first.
+# The sort order of verdicts in reports, with those that need attention first.
 URGENCY: Final[dict[VerdictName, int]] = {"fail": 0, "invalid": 1, "inconclusive": 2, "not-run": 3, "pass": 4}
 
 
 def environment_words(environment: EnvironmentName, runs: Sequence[Verdict]) -> str:
-    """In what state an environment was left; one that nothing was done to was not rolled back."""
+    """Describe the state in which runs left their environment, noting if it was torn down or had no faults."""
     if environment == "dirty" and torn_down(runs):
         return "dirty: the rollback did not restore it, and it has since been torn down"
     watched = [any(finding.id == LEFT_ALONE for finding in run.findings) for run in runs]
@@ -68,18 +68,18 @@ def environment_words(environment: EnvironmentName, runs: Sequence[Verdict]) -> 
 
 
 def torn_down(runs: Sequence[Verdict]) -> bool:
-    """Whether nothing is left of all that was left dirty: then nothing is to be recovered, and no next run refuses to start."""
+    """Return whether environments were left dirty but all have since been torn down, so nothing needs recovering."""
     dirty = [run for run in runs if run.environment == "dirty"]
     return bool(dirty) and all(any(finding.hint == TORN_DOWN for finding in run.findings) for run in dirty)
 
 
 def was_simulated(invocation: InvocationVerdict) -> bool:
-    """Whether what an invocation says is about a simulated mesh."""
+    """Return whether any run of an invocation used a simulated system."""
     return any(simulated(run.binaries) for run in invocation.runs)
 
 
 def exit_meaning(invocation: InvocationVerdict) -> str:
-    """The exit code in words."""
+    """Return an invocation's exit code with an explanation, such as "exit 1: an objective was missed"."""
     meanings = {
         0: "exit 0: every scenario passed",
         1: "exit 1: an objective was missed",
@@ -92,43 +92,44 @@ def exit_meaning(invocation: InvocationVerdict) -> str:
 
 
 def counts(verdicts: Iterable[VerdictName]) -> tuple[tuple[VerdictName, int], ...]:
-    """How many of each verdict there are, most urgent first; none with zero."""
+    """Return each verdict that occurs with its count, the most urgent first."""
     tally = Counter(verdicts)
     return tuple((name, tally[name]) for name in sorted(tally, key=URGENCY.__getitem__))
 
 
 def number(value: float, digits: int) -> str:
-    """A plain number with at most so many digits behind the point and no idle zeros."""
+    """Format a number with at most ``digits`` decimals, no trailing zeros, and a typographic minus sign."""
     text = f"{value:.{digits}f}"
     text = text.rstrip("0").rstrip(".") if "." in text else text
     return "0" if text == "-0" else text.replace("-", "−")
 
 
 def seconds(ns: int) -> str:
-    """A span as the judge's sentences write it, with a true minus sign."""
+    """Format a duration in nanoseconds with a suitable unit and a typographic minus sign."""
     return say(ns).replace("-", "−")
 
 
 def interval(measured: Measurement) -> str:
-    """A measured time as ``1.42–1.63 s``, rounded outward, or ``> 3.2 s`` where the recovery was not seen.
+    """Format a measured time as ``1.42–1.63 s``, rounded outward, or as ``> 3.2 s`` if no recovery was seen.
 
-    ``0 s`` stands for an indicator that was already good again.
+    ``0 s`` means that the indicator was already good again.
     """
     return f"> {at_least(measured.lo)}" if measured.hi is None else say_between(measured.lo, measured.hi)
 
 
 def limit(measured: Measurement) -> str:
+    """Format the time limit of a measured objective."""
     return say(measured.limit)
 
 
 def judged(verdict: Verdict) -> tuple[Finding, ...]:
-    """The findings that count, worst first, objectives before what they rest on."""
+    """Return the findings that affect a run's verdict, the most urgent first, and objectives first among equals."""
     counting = (finding for finding in verdict.findings if not finding.informational)
     return tuple(sorted(counting, key=lambda finding: (URGENCY[finding.verdict], finding.about != "objective")))
 
 
 def _deciding(verdict: Verdict) -> list[Finding]:
-    """The findings that a run has its verdict from, the one that tells most first."""
+    """Return the findings that determined a run's verdict, the most informative first."""
     found = [finding for finding in judged(verdict) if finding.verdict == verdict.verdict]
     if verdict.verdict == "inconclusive" and verdict.outcome in ("aborted", "crashed"):
         return sorted(found, key=lambda finding: finding.about != "outcome")
@@ -136,7 +137,7 @@ def _deciding(verdict: Verdict) -> list[Finding]:
 
 
 def used(finding: Finding) -> float:
-    """How many times its limit a measured time took; 0 where there is none."""
+    """Return a finding's measured time as a multiple of its limit, or 0 if it has no time or no limit."""
     measured = finding.measured
     if measured is None or not measured.limit:
         return 0.0
@@ -144,9 +145,10 @@ def used(finding: Finding) -> float:
 
 
 def advice_of(verdict: Verdict) -> str:
-    """What to do about a run that did not pass: the first hint, behind its finding where that is not the one that is told.
+    """Return the first troubleshooting hint for a run that did not pass, or "".
 
-    A machine that had too much to do explains the others.
+    The hint about an overloaded host comes first, because it explains the others. A hint from any finding but the main one is
+    prefixed with that finding's sentence.
     """
     found = _deciding(verdict) if verdict.verdict != "pass" else []
     for finding in sorted(found, key=lambda finding: finding.id != HAD_ENOUGH):
@@ -157,7 +159,7 @@ def advice_of(verdict: Verdict) -> str:
 
 
 def sentence_of(verdict: Verdict) -> str:
-    """Why a run has its verdict, in one sentence."""
+    """Return one sentence that explains why a run has its verdict."""
     deciding = _deciding(verdict)
     if not deciding:
         return f"{OUTCOME[verdict.outcome]}; there are no further details"
@@ -174,7 +176,7 @@ def sentence_of(verdict: Verdict) -> str:
 
 
 def repro(file: str, verdict: Verdict) -> str:
-    """The command that runs the same again, and strikes at the same moment."""
+    """Return the shell command that repeats a run with the same seed, variables and injection offset."""
     words = ["meshkit-chaos", "run", one_line(verdict.scenario), "--file", one_line(file), "--seed", str(verdict.seed)]
     for name in verdict.given:
         words += ["--var", visible(f"{name}={verdict.variables.get(name, '')}")]
@@ -183,4 +185,5 @@ def repro(file: str, verdict: Verdict) -> str:
 
 
 def subject_text(subject: dict[str, str]) -> str:
+    """Format the labels of the build under test as ``key=value`` pairs, or as "not specified"."""
     return ", ".join(one_line(f"{key}={value}") for key, value in subject.items()) or "not specified"

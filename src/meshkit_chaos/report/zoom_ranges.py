@@ -1,4 +1,4 @@
-"""Parts of a run that are worth a closer look: buttons that zoom all its drawings there. Pure."""
+"""The time ranges that the zoom buttons of a run's charts offer: its faults and its recoveries."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _ROUND: Final = 5 * 10**9
 
 
 class Part(Struct, frozen=True, kw_only=True):
-    """``start`` and ``end``: seconds from the first injection, as text."""
+    """A named time range to zoom to. ``start`` and ``end`` are seconds from the first injection, as text."""
 
     name: str
     start: str
@@ -25,7 +25,7 @@ class Part(Struct, frozen=True, kw_only=True):
 
 
 def parts(windows: Sequence[FaultWindow], marks: Sequence[PlotMark], *, axis: TimeAxis) -> tuple[Part, ...]:
-    """The faults and the recoveries, a few of each, and five seconds round the first injection; each inside the axis."""
+    """Return zoom ranges within the axis for the first few faults and recoveries, and ±5 s around the first injection."""
     faults = [(one.intended, axis.end if one.reverted is None else one.reverted) for one in windows]
     named = [("fault" if len(faults) == 1 else f"fault {number}", *span) for number, span in enumerate(faults[:_MOST], start=1)]
     back = {(mark.acted[0], mark.hi): mark.name for mark in marks if mark.hi is not None and mark.hi > mark.acted[1]}
@@ -40,10 +40,12 @@ def parts(windows: Sequence[FaultWindow], marks: Sequence[PlotMark], *, axis: Ti
 
 
 def _air(start: int, end: int) -> int:
+    """Return the padding in ns to add to each side of a zoom range."""
     return round(max(end - start, 10**8) * _AIR)
 
 
 def _part(name: str, start: int, end: int, *, axis: TimeAxis) -> Part | None:
+    """Return a zoom range clamped to the axis, or None if it would be empty or cover the whole axis."""
     start, end = max(start, axis.start), min(end, axis.end)
     if end <= start or (start, end) == (axis.start, axis.end):
         return None

@@ -1,1 +1,1 @@
-"""Run a plan: a pure state machine, a small engine around it, a watchdog beside it, and recovery after a crash."""
+"""Execution of a plan: a pure state machine, the engine that drives it, a watchdog, and crash recovery."""

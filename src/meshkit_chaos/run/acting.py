@@ -1,4 +1,7 @@
-"""The acts of a run, each as intent → act → outcome. Facts go to the journal; nothing is decided here."""
+"""Injects, adjusts and reverts the faults of a run.
+
+Each operation records its intent, acts, and records its outcome in the journal. The state machine makes all decisions.
+"""
 
 from __future__ import annotations
 
@@ -38,13 +41,19 @@ _LATE_LOOK_EVERY_S: Final = 1.0
 
 
 class FactWriter(Protocol):
-    """Append an event and tell the machine. With ``sync`` it is on disk on return, or JournalUnwritable is raised."""
+    """A callback that appends an event to the journal and passes it to the state machine.
+
+    With ``sync``, the event is on disk when the call returns, or JournalUnwritable is raised.
+    """
 
     def __call__(self, event: ev.AnyEvent, *, sync: bool = False) -> None: ...
 
 
 class Actor:
-    """Acts on one environment by one plan. ``fact`` records; ``tell`` reaches the machine without a record."""
+    """Injects, adjusts and reverts the faults of one plan in one environment.
+
+    ``emit`` records an event in the journal. ``notify`` sends an input to the state machine without recording it.
+    """
 
     def __init__(
         self, plan: Plan, environment: Environment, clock: Clock, *, fact: FactWriter, tell: Callable[[do.Input], None]
@@ -63,11 +72,14 @@ class Actor:
 
     @property
     def touched(self) -> frozenset[str]:
-        """The members that any injection was meant for."""
+        """The members that any injection of this run has targeted."""
         return frozenset(member for one in self._injections.values() for member in one.intent.members)
 
     async def inject(self, command: do.Inject) -> None:
-        """Resolve, announce, pull the levers, look whether it bit. Never raises; every ending is a fact."""
+        """Resolve a fault's target, record the intent, inject the fault and check that it took effect.
+
+        Never raises: every outcome is recorded as an event.
+        """
         node = next(node for node in self._plan.nodes if node.id == command.node)
         assert isinstance(node, InjectNode)
         limit = self._lever_time(1)
@@ -87,7 +99,10 @@ class Actor:
         await self._settle(node.id, node.id)
 
     async def _settle(self, node: str, held: str) -> None:
-        """Wait for the effect of the injection ``held``. From then on it must last until the revert."""
+        """Wait for an injection to take effect, and report the result for ``node`` to the state machine.
+
+        From then on, the effect must last until the revert.
+        """
         proof = self._injections[held].proof
         within = self._plan.environment.lever_timeout.ns if self._remote else _EFFECT_WITHIN_NS
         until = self._clock.monotonic_ns() + within
@@ -110,12 +125,12 @@ class Actor:
         self._tell(do.InjectionSettled(node, ""))
 
     async def adjust(self, node_id: str) -> None:
-        """Change what is injected, as a ramp says: announce, pull the levers, look whether it still bites. Never raises."""
+        """Apply one ramp step to an active fault, and check that the fault still takes effect. Never raises."""
         node = next(node for node in self._plan.nodes if node.id == node_id)
         assert isinstance(node, AdjustNode)
         proof = self._injections[node.injection].proof
         if any(self._active.proofs[one].toll for one in self._holding):
-            await self._seen_soon()  # the change resets the counters that show a toll
+            await self._seen_soon()  # the change resets the counters that prove the fault's impact
         self._holding.discard(node.injection)
         aim = replace(proof.aim, parameters=node.step.parameters)
         calls = proof.fault.inject(aim)
@@ -132,6 +147,10 @@ class Actor:
         await self._settle(node.id, node.injection)
 
     async def _pull(self, calls: tuple[LeverCall, ...], limit: Duration, *, lasting: Duration) -> None:
+        """Run the lever calls within ``limit``, as one batch if the environment supports that.
+
+        ``lasting`` is how long the fault will be held.
+        """
         until = self._clock.monotonic_ns() + limit.ns
         async with asyncio.timeout(limit.seconds):
             if isinstance(self._environment, PullsTogether):
@@ -141,19 +160,20 @@ class Actor:
                 await self._pull_one(call, until=until)
 
     async def _pull_one(self, call: LeverCall, *, until: int) -> None:
+        """Run one lever call that must finish by the monotonic time ``until``."""
         await self._active.pull(call, within_s=(until - self._clock.monotonic_ns()) / 1e9)
 
     def _down(self, seen: dict[str, MemberState], command: do.Inject) -> frozenset[str]:
-        """Members that are out of service although no fault of this run holds them."""
+        """Return the members that are down or paused although no fault of this run is active on them."""
         able = {name for name, state in seen.items() if state.up and not state.paused}
         return frozenset(self._plan.capabilities.members) - able - command.under
 
     async def _resolve(
         self, node: InjectNode, command: do.Inject, *, down: frozenset[str]
     ) -> tuple[tuple[str, ...], dict[str, frozenset[str]]]:
-        """Find who is hit, now, and who has which role.
+        """Choose the members to inject into, and return them with the current holders of the relevant roles.
 
-        A role that nobody holds is asked for again for a while: it may just be changing hands.
+        A role without a holder is queried again for a while, because it may be moving to another member.
         """
         target = node.step.target
         if target.same and node.step.id in self._first_hit:
@@ -188,7 +208,10 @@ class Actor:
         return members, roles
 
     async def _answers(self, missing: list[str]) -> str:
-        """What the members say of roles that nobody has: a check that asks for the wrong value looks the same as no leader."""
+        """Describe how the first member responds to the checks of roles that have no holder.
+
+        Without this, a check that expects the wrong value looks the same as a missing leader.
+        """
         member, told = self._plan.capabilities.members[0], []
         for role in missing:
             if (check := self._plan.environment.roles.get(role)) is not None:
@@ -196,7 +219,10 @@ class Actor:
         return f" ({'; '.join(told)})" if told else ""
 
     def _refuse(self, node: InjectNode, count: int, available: int, *, more: int, free: int, down: frozenset[str]) -> None:
-        """The blast radius once more, now that it is known who is hit. ``more``: how many of them serve the mesh until now."""
+        """Raise EnvironmentProblem if the resolved target has too few members or exceeds the blast radius.
+
+        ``newly_affected`` is the number of chosen members that were in service until now.
+        """
         if count < 1 or count > available:
             raise EnvironmentProblem(f"the target needs {count} members, but only {available} match {target_words(node)}")
         if more > free - len(down):
@@ -209,6 +235,7 @@ class Actor:
     def _intend(
         self, node: InjectNode, members: tuple[str, ...], before: dict[str, MemberState], roles: Mapping[str, frozenset[str]]
     ) -> _Injection:
+        """Build the lever calls that inject and undo a fault, and write them to the journal before acting."""
         fault = CATALOGUE[node.step.fault].given(node.step.parameters)
         aim = Aim(
             node=node.id,
@@ -243,7 +270,7 @@ class Actor:
         return injection
 
     async def _observe(self) -> dict[str, MemberState]:
-        """Observe the members; every observation is evidence for all injections. Raises EnvironmentProblem."""
+        """Observe the members, and add the result to the evidence of every injection. Raises EnvironmentProblem."""
         revision = self.revision
         seen = await self._environment.observe()
         self.look_again(revision, seen)
@@ -251,11 +278,11 @@ class Actor:
 
     @property
     def revision(self) -> int:
-        """Read it before an observation, and pass it to ``look_again``."""
+        """A counter of completed lever operations. Read it before an observation, and pass it to ``add_observation``."""
         return self._active.revision
 
     def look_again(self, revision: int, seen: Mapping[str, MemberState]) -> None:
-        """Add an observation to the proofs, and end the run if an effect has ended before its revert."""
+        """Add member states to the evidence of active faults, and abort the run if an effect ended early."""
         proofs = {node: self._active.proofs[node] for node in sorted(self._holding)}
         pending = {(node, name) for node, proof in proofs.items() for name, one in proof.members.items() if not one.confirmed}
         self._active.observe(seen, revision=revision, now=self._clock.monotonic_ns())
@@ -271,11 +298,16 @@ class Actor:
                 self._tell(do.InjectionSettled(node, f"the fault {proof.fault.kind} ended early ({lost})"))
 
     def _record_effect(self, node: str, missing: Mapping[str, str], seen: str) -> None:
+        """Record for each member whether the fault took effect.
+
+        ``missing`` maps each member to the reason why no effect was seen, or to an empty string. ``effect`` describes a
+        success.
+        """
         for member, wrong in missing.items():
             self._fact(ev.EffectObserved(node=node, member=member, bit=not wrong, detail=wrong or seen))
 
     async def _conclude_proof(self, node: str) -> None:
-        """Observe once more before the revert, and record the toll and any effect that was never seen."""
+        """Observe the members once more before a revert, and record the fault's impact and any missing effect."""
         proof, problem = self._injections[node].proof, ""
         unproved = any(one.missing for one in proof.members.values())
         late_by = kind_of(self._plan.environment).acts_late_by(self._plan.environment)
@@ -292,7 +324,10 @@ class Actor:
             self._record_effect(node, {name: why for name, why in missing.items() if why or proof.toll}, proof.fault.toll_doc)
 
     async def outlast(self, before: dict[str, MemberState] | None) -> None:
-        """Levers that were given up may act late. Watch their members for as long as they can, and undo what they do."""
+        """Watch the targets of unconfirmed injections, and revert again if they change.
+
+        An abandoned lever call may still act late, so the watch lasts for as long as the environment allows for that.
+        """
         until = self._clock.monotonic_ns() + kind_of(self._plan.environment).acts_late_by(self._plan.environment).ns
         while before is not None and self._doubtful and self._clock.monotonic_ns() < until:
             await asyncio.sleep(_LATE_LOOK_EVERY_S)
@@ -303,7 +338,7 @@ class Actor:
                     await self.revert(do.Revert(node, at_once=True))
 
     async def revert(self, command: do.Revert) -> None:
-        """Undo an injection, again and again until the rollback's time is up. Never raises."""
+        """Revert an injection, and retry until the rollback's time limit expires. Never raises."""
         node = command.injection
         if not command.at_once:
             await self._conclude_proof(node)
@@ -315,7 +350,7 @@ class Actor:
         calls = self._active.undo_of(injection.proof.fault, members, injection.intent.undo)
         problem, tries, time_left = "", 0, self._plan.scenario.rollback.within.ns
         with self._active.changing(members):
-            while time_left:  # the members get back the time in which the runner was stalled
+            while time_left:  # time in which the runner was stalled does not count against the limit
                 until, stalled = self._clock.monotonic_ns() + time_left, self.stalls.total
                 self._fact(ev.RevertIntended(node=node, members=members, calls=calls, deadline=until), sync=True)
                 while True:
@@ -334,15 +369,18 @@ class Actor:
         self._fact(ev.RevertDone(node=node, running=running.since, starting=starting), sync=True)
 
     async def _undo(self, injection: _Injection, calls: tuple[LeverCall, ...], *, until: int, before: str) -> str:
-        """Try once, and return what went wrong."""
+        """Run the undo calls of an injection once. Return the error, or an empty string on success."""
         pull = partial(self._pull_one, until=until)
         problem = await undo(self._environment, calls, until - self._clock.monotonic_ns(), before=before, by=pull)
-        if not problem and self._remote:  # a process that was started and is gone has died, which the run must tell
+        if not problem and self._remote:  # a restarted local process that is gone has died, which the run must report
             return await self._still_gone(injection)
         return problem
 
     async def _let_go(self, node: str) -> dict[str, str]:
-        """Whose process a momentary fault is done with: the undo finds it running, and would hide its death by starting it."""
+        """Return the process identity of each member that a momentary fault has finished with.
+
+        The revert should find that process running. If it has died, the revert would hide that by starting it again.
+        """
         injection = self._injections[node]
         if not injection.proof.fault.momentary or not injection.intent.undo or node in self._doubtful or self._remote:
             return {}
@@ -351,19 +389,24 @@ class Actor:
         return {name: seen[name].identity for name in alone if name in seen}
 
     async def _tell_replaced(self, identities: Mapping[str, str]) -> None:
+        """Record a death for each member whose process identity differs from the one in ``identities``."""
         seen = await self._seen_soon() if identities else {}
         for name, identity in identities.items():
             if name in seen and seen[name].identity != identity:
                 self._fact(ev.MemberDied(member=name, detail="its process exited after the fault, and the revert restarted it"))
 
     async def _seen_soon(self) -> Mapping[str, MemberState]:
+        """Observe the members with a short timeout. Return an empty mapping if that fails."""
         with contextlib.suppress(TimeoutError, EnvironmentProblem):
             async with asyncio.timeout(_LOOK_WITHIN_S):
                 return await self._observe()
         return {}
 
     async def _still_gone(self, injection: _Injection) -> str:
-        """Who is down or frozen although the undo says that it worked. What cannot be seen is for the verification to tell."""
+        """Describe the targets that are still down or paused although their revert reported success.
+
+        Return an empty string if there are none, or if they cannot be observed, which the later verification reports.
+        """
         try:
             seen = await self._environment.observe()
         except EnvironmentProblem:
@@ -374,7 +417,10 @@ class Actor:
         return f"{'; '.join(told)}, although every action reported success" if told else ""
 
     def _lever_time(self, calls: int) -> Duration:
-        """A command has a time-out of its own, and says what it was that hung: only then is this one over."""
+        """Return the overall timeout for a number of lever calls.
+
+        It is longer than the timeouts of the individual commands, whose errors show which command hung.
+        """
         by_commands = self._plan.environment.lever_timeout * 3 * calls if self._remote else Duration(0)
         return LEVER_TIME + by_commands + self._plan.environment.slowest_act
 
@@ -385,7 +431,7 @@ class Actor:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Injection:
-    """One injection as it was announced, with what its members were before."""
+    """One injection: its recorded intent, the evidence of its effect, and the member states before it."""
 
     proof: InjectionProof
     intent: ev.FaultIntended
@@ -393,12 +439,15 @@ class _Injection:
 
 
 def _listed(missing: Mapping[str, str]) -> str:
+    """Join the non-empty problems as ``member: problem; member: problem``."""
     return "; ".join(f"{member}: {wrong}" for member, wrong in missing.items() if wrong)
 
 
 def _held_for(step: FaultStep, deadline: Duration) -> Duration:
+    """Return how long a fault is held: the longer of its hold and ramp, or ``deadline`` if it has no hold."""
     return deadline if step.hold is None else max(step.hold, step.ramp.over if step.ramp else step.hold)
 
 
 def _say(error: ChaosError | TimeoutError, limit: Duration) -> str:
+    """Return the failure reason for a lever error, or for a timeout after ``limit``."""
     return f"the actions did not finish within {limit}" if isinstance(error, TimeoutError) else error.with_hint

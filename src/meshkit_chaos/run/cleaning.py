@@ -1,7 +1,7 @@
-"""What a watchdog does once its runner is gone: undo, and go on trying for as long as a lever fails.
+"""The rollback that the watchdog performs once its runner is gone, with retries while a lever fails.
 
-Takes the run's folder, what was read of its journal, and the leases that the runner had. Between two tries it holds nothing,
-so that ``recover`` can come first. Where it stands is said by the quarantine of the environment, which ``env status`` shows.
+No lease is held between attempts, so that ``recover`` can run first. Progress is written to the environment's quarantine note,
+which ``env status`` shows.
 """
 
 from __future__ import annotations
@@ -37,7 +37,10 @@ _FREE_EVERY_S: Final = 0.005
 
 
 class Cleaner:
-    """Made while the runner lives: it remembers the environment's state, which may be gone when it is needed."""
+    """Rolls back a run on behalf of the watchdog, and retries until that succeeds.
+
+    It is created while the runner is alive, and keeps a copy of the environment's state in case the file is deleted.
+    """
 
     def __init__(self, folder: Path, begun: Record, clock: Clock, *, leases: tuple[int, ...]) -> None:
         self._folder = folder
@@ -46,25 +49,29 @@ class Cleaner:
         self._environment: Path | None = None
         self._state: EnvironmentState | None = None
         if begun.started is not None:
-            driver_of(begun.started.plan.environment)  # imported now: the installation may be gone when it is needed
+            driver_of(begun.started.plan.environment)  # import now, because the installation may be gone when it is needed
             kind_of(begun.started.plan.environment)
         if begun.started is not None and not begun.started.deployed:
             self._environment = folder_of_environment(folder, begun.started)
             self._state = owned_state(self._environment)
 
     def left_by(self, record: Record) -> bool:
-        """Whether a run that came to its end left an environment dirty that outlives it, or containers or pods of its own."""
+        """Return whether a finished run left a persistent environment dirty, or left containers or pods behind."""
         stays = record.started is not None and kind_of(record.started.plan.environment).outlives_boots
         return (stays or self._environment is not None) and not settled(record)
 
     async def clean(self, record: Record, reason: str | None) -> bool:
-        """Whether all was undone in the end. ``reason``: why the runner is gone; None where its journal has its end."""
+        """Roll back the run with retries, and return whether everything was undone in the end.
+
+        ``reason`` is why the runner is gone, or None if the journal has its final entry.
+        """
         if reason is None:
             self._let_go()
         else:
             self._remember(record)
 
         async def attempt() -> bool:
+            """Try the rollback once, release the inherited leases, and return whether it succeeded."""
             by = Undoer(
                 writer="watchdog",
                 reason=reason or "",
@@ -80,22 +87,25 @@ class Cleaner:
         return await until_done(attempt, self._clock, failed=self._say)
 
     async def _undone(self, by: Undoer) -> bool:
-        """Try once. Whatever goes wrong is said in the log and tried again: nobody else may come."""
+        """Try the rollback once, and return whether it succeeded.
+
+        Errors are logged and not raised, so that the attempt is repeated: no other process may ever undo this run.
+        """
         try:
-            return (await self._undo(by)).whole  # that it could not be written down is no reason to undo again
+            return (await self._undo(by)).whole  # an unwritable journal is no reason to undo again
         except (BlockingIOError, EnvironmentBusy):
-            return False  # somebody undoes, or the runner goes on to its next run: look again later
+            return False  # another process is undoing, or the runner started its next run: retry later
         except ChaosError as error:
             _log(f"{error.message} {error.hint}".strip())
-        except Exception as error:  # noqa: BLE001  # an error of ours must not leave the mesh broken
+        except Exception as error:  # noqa: BLE001  # a bug of ours must not leave the system broken
             _log(f"{type(error).__name__}: {error}")
         return False
 
     async def _undo(self, by: Undoer) -> Undone:
-        """Undo, once the journal is free.
+        """Undo the run as soon as its journal is unlocked. Raises BlockingIOError if it stays locked.
 
-        Its lock outlives the runner for as long as a child of it is between fork and exec: only when that has become a member
-        does it bear the marker by which it is found. Somebody else who has the journal for longer is undoing already.
+        The lock outlives the runner while one of its children is between fork and exec, and only after exec does that child
+        carry the marker by which it is found. A process that holds the lock for longer is already undoing the run.
         """
         until = self._clock.monotonic_ns() + _FREE_WITHIN_NS
         while True:
@@ -107,13 +117,13 @@ class Cleaner:
                 await asyncio.sleep(_FREE_EVERY_S)
 
     def _let_go(self) -> None:
-        """Of the leases that the runner had: from now on one is taken for each try."""
+        """Release the leases inherited from the runner. Each later attempt acquires its own lease."""
         for descriptor in self._leases:
             os.close(descriptor)
         self._leases = ()
 
     def _remember(self, record: Record) -> None:
-        """Write the environment's state again where somebody removed it during the run: without it nothing can be undone."""
+        """Write the environment's state file again if it was deleted during the run, because the undo needs it."""
         if self._environment is None or self._state is None or record.started is None or (self._environment / STATE).exists():
             return
         try:
@@ -123,7 +133,7 @@ class Cleaner:
             _log(f"the saved state of the environment is missing, and cannot be written again: {error}")
 
     def _say(self, tries: Tries) -> None:
-        """Beside what is wrong, that somebody still tries."""
+        """Add the retry status to the environment's quarantine note, to show that the watchdog is still trying."""
         why = quarantined(self._environment) if self._environment is not None else None
         if why is None or self._environment is None:
             return
@@ -138,6 +148,7 @@ _TRIED: Final = "the watchdog has tried"
 
 
 def _told(tries: Tries) -> str:
+    """Describe how often the watchdog has tried, and when it will retry or give up."""
     times = "once" if tries.count == 1 else f"{tries.count} times"
     if not tries.again:
         return f"{_TRIED} {times} and given up"
@@ -145,5 +156,6 @@ def _told(tries: Tries) -> str:
 
 
 def _log(line: str) -> None:
+    """Write a line to stderr, which is the watchdog's log."""
     sys.stderr.write(f"{line}\n")
     sys.stderr.flush()

@@ -1,4 +1,4 @@
-"""What the machine tells the engine to do, and what the engine tells the machine besides journal events. All values."""
+"""The commands that the state machine sends to the engine, and its inputs other than journal events."""
 
 from __future__ import annotations
 
@@ -8,46 +8,55 @@ from meshkit_chaos.journal import events as ev
 
 
 class Write(Struct, frozen=True):
-    """Put an event that the machine decided into the journal."""
+    """A command to append an event to the journal."""
 
     event: ev.AnyEvent
 
 
 class Deploy(Struct, frozen=True):
+    """A command to deploy the environment."""
+
     pass
 
 
 class CheckPrerequisites(Struct, frozen=True):
+    """A command to check the scenario's prerequisites."""
+
     pass
 
 
 class CheckSteadyState(Struct, frozen=True):
-    """Look back over the baseline, which began at ``since``: now, or at ``until``, or before that once it was not steady."""
+    """A command to check that the steady state held during the baseline that began at ``since``.
+
+    The check runs immediately or, if ``until`` is set, at that time or as soon as the steady state is violated.
+    """
 
     since: int
     until: int = 0
 
 
 class AwaitSteadyState(Struct, frozen=True):
-    """Wait until every indicator of the steady state is good again, for so many ns at most."""
+    """A command to wait at most ``within`` ns until every steady-state indicator is good again."""
 
     within: int
 
 
 class TakeFingerprint(Struct, frozen=True):
-    """The one before any fault."""
+    """A command to record the state of all members before the first fault."""
 
 
 class SetTimer(Struct, frozen=True):
+    """A command to send ``TimerFired`` at the monotonic time ``at``."""
+
     name: str
     at: int
 
 
 class Inject(Struct, frozen=True):
-    """Resolve the target of the inject node and inject.
+    """A command to resolve the target of an inject node and inject its fault.
 
-    ``held``: members that this fault may not hit. ``under``: those that some fault holds already. ``free``: how many more than
-    those the blast radius still allows.
+    ``held``: the members that this fault must not target. ``under``: the members that already have an active fault. ``free``:
+    how many more members the blast radius allows.
     """
 
     node: str
@@ -57,45 +66,51 @@ class Inject(Struct, frozen=True):
 
 
 class Adjust(Struct, frozen=True):
-    """Change a held injection as the adjust node says."""
+    """A command to change an active fault as the adjust node specifies."""
 
     node: str
 
 
 class AwaitCondition(Struct, frozen=True):
+    """A command to wait for the indicator condition of an ``until`` node."""
+
     node: str
 
 
 class AwaitSettled(Struct, frozen=True):
-    """Fire the timer ``settled`` early, once every indicator was seen to have settled in a round from ``after`` on."""
+    """A command to fire the ``settled`` timer early, once every indicator has settled in a round from ``after`` on."""
 
     after: int
 
 
 class StopActing(Struct, frozen=True):
-    """Cancel everything in flight but reverts, and say ``ActingStopped`` when it has ended."""
+    """A command to cancel all running operations except reverts, and to reply with ``ActingStopped``."""
 
 
 class Revert(Struct, frozen=True):
-    """Undo one injection, named by its inject node. ``at_once``: before anything is looked at or measured."""
+    """A command to revert the injection of an inject node. With ``at_once``, nothing is observed or measured first."""
 
     injection: str
     at_once: bool = False
 
 
 class Verify(Struct, frozen=True):
-    """Compare fingerprints and wait for the indicators that the rollback must bring back."""
+    """A command to compare fingerprints and wait for the indicators that the rollback must restore."""
 
 
 class LookLast(Struct, frozen=True):
-    """Look at the members of a mesh that nothing was done to, once more: nothing is compared, and nothing is waited for."""
+    """A command to observe the members one last time in a run without faults. No fingerprints are compared."""
 
 
 class Teardown(Struct, frozen=True):
+    """A command to tear down the environment that the run deployed."""
+
     pass
 
 
 class Finish(Struct, frozen=True):
+    """A command to end the run and write its final journal entry."""
+
     outcome: ev.Outcome
 
 
@@ -125,46 +140,55 @@ class Begin(Struct, frozen=True):
 
 
 class TimerFired(Struct, frozen=True):
+    """The input that reports that the named timer has expired."""
+
     name: str
 
 
 class PrerequisitesSettled(Struct, frozen=True):
+    """The input that reports whether all prerequisites are met."""
+
     held: bool
 
 
 class SteadyStateSettled(Struct, frozen=True):
+    """The input that reports whether the steady state held during the baseline."""
+
     held: bool
 
 
 class SteadyAgain(Struct, frozen=True):
-    """``held``: whether it was so in time."""
+    """The input that reports whether the steady state returned in time."""
 
     held: bool
 
 
 class InjectionSettled(Struct, frozen=True):
-    """All effects of an injection were looked at. ``reason`` says why it did not bite; empty when it did."""
+    """The input that reports whether an injection took effect. ``reason`` is why it did not, or empty."""
 
     node: str
     reason: str
 
 
 class ActingStopped(Struct, frozen=True):
-    """Whatever could still write an intent has ended; all that it wrote was told before this."""
+    """The input that reports that all cancelled operations have ended, so no further intent can be written.
+
+    The state machine has already received every event that they wrote.
+    """
 
 
 class LookedLast(Struct, frozen=True):
-    """The last look at an untouched mesh is over."""
+    """The input that reports that the last observation of a run without faults is complete."""
 
 
 class RecordLost(Struct, frozen=True):
-    """The journal cannot be written any more."""
+    """The input that reports that the journal can no longer be written."""
 
     reason: str
 
 
 class EngineFailed(Struct, frozen=True):
-    """A command raised what it must not raise: our own error. Treated as an abort."""
+    """The input that reports an unexpected exception from a command. It is our own bug, and aborts the run."""
 
     reason: str
 

@@ -1,7 +1,7 @@
-"""Members that ended although no fault held them.
+"""Detection of members that exit or restart without an active fault.
 
-Takes the fingerprint from before the faults, then look after look with the members that a fault holds; gives each death once,
-as an event. A member that died and came back between two looks has another identity: that is a death too.
+Observations are compared with the fingerprint from before the faults, and each death is reported once as an event. A member
+that died and came back between two observations has a new identity, which also counts as a death.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from meshkit_chaos.journal import events as ev
 
 
 class Deaths:
-    """Remembers the identity of each member for as long as nobody but itself may have changed it."""
+    """Detects unexpected deaths by tracking the process identity of each member that no fault may have replaced."""
 
     def __init__(self, before: Mapping[str, MemberState]) -> None:
         self._before = before
@@ -22,13 +22,16 @@ class Deaths:
         self._hit: set[str] = set()
 
     def expect(self, members: Collection[str]) -> None:
-        """A fault is about to hit these: from now on their processes may be replaced by us."""
+        """Note that a fault is about to affect these members, so the run itself may replace their processes."""
         self._hit |= set(members)
         for member in members:
             self._identities.pop(member, None)
 
     def look(self, seen: Mapping[str, MemberState], held: Collection[str]) -> Iterator[ev.MemberDied]:
-        """What died since the last look, apart from the members that a fault held at any moment of this one."""
+        """Yield an event for each member that has died since the last observation.
+
+        Members in ``under_fault`` had an active fault at some point during this observation, and are skipped.
+        """
         for member, now in seen.items():
             was = self._identities.pop(member, "")
             if member in held or member in self._dead or member not in self._before:
@@ -39,9 +42,10 @@ class Deaths:
             self._identities[member] = now.identity
 
     def _death(self, member: str, was: str, now: MemberState) -> str:
+        """Describe how a member exited, restarted or was redeployed, or return an empty string if it did not."""
         if not now.up and self._before[member].up:
             return "its process exited although no fault was active on it"
-        if now.up and member not in self._hit and (deployed := _deployed(self._before[member], now)):  # or our undo did that
+        if now.up and member not in self._hit and (deployed := _deployed(self._before[member], now)):  # else our revert did it
             return f"{ev.DEPLOYED}: {deployed}"
         if now.up and was and was != now.identity:
             return "its process was replaced although no fault was active on it"
@@ -49,7 +53,7 @@ class Deaths:
 
 
 def _deployed(before: MemberState, now: MemberState) -> str:
-    """What tells a deployment from a restart."""
+    """Describe a change of binary or arguments, which marks a redeployment, or return an empty string."""
     if before.binary_digest != now.binary_digest:
         return "it runs another binary"
     return "it was started with other arguments" if before.configuration_digest != now.configuration_digest else ""

@@ -1,7 +1,7 @@
-"""The loop around the machine: take a command, append the intent, act, append the outcome, feed it back.
+"""The event loop around the state machine: it executes each command, and feeds the outcome back.
 
-There is no rule about chaos in here. Whatever a task raises becomes an input of the machine, so rollback always runs; reverts,
-verification and teardown are never cancelled.
+The engine contains no rules about chaos experiments. An exception in a task becomes an input of the state machine, so the
+rollback always runs. Reverts, verification and teardown are never cancelled.
 """
 
 from __future__ import annotations
@@ -41,7 +41,10 @@ CollectLogs = Callable[[], Awaitable[list[ev.LogCollected | ev.ProblemNoted]]]
 
 
 class Engine:
-    """Runs one plan on one environment and leaves a journal. ``run`` gives the outcome; it raises nothing of the run's own."""
+    """Executes one plan in one environment and writes its journal.
+
+    ``run`` returns the outcome. Failures of the run are recorded, not raised.
+    """
 
     def __init__(
         self,
@@ -89,6 +92,7 @@ class Engine:
         self._outcome: ev.Outcome | None = None
 
     async def run(self) -> ev.Outcome:
+        """Drive the state machine until the run ends, and return its outcome."""
         self._tell(do.Begin())
         try:
             if not self._state.deploys:
@@ -106,13 +110,13 @@ class Engine:
 
     @property
     def over(self) -> bool:
-        """Whether the journal has its end, behind which nothing may be written."""
+        """Whether the run has ended, after which nothing may be written to its journal."""
         return self._outcome is not None
 
     def fact(self, event: ev.AnyEvent, *, sync: bool = False) -> None:
-        """Append an event and feed it back; once the run is over, nothing.
+        """Append an event to the journal and pass it to the state machine, unless the run has finished.
 
-        An intent that cannot be recorded raises JournalUnwritable; any other fact still reaches the machine.
+        An intent that cannot be recorded raises JournalUnwritable. Any other event still reaches the state machine.
         """
         if self.over and isinstance(event, _BEFORE_EFFECTS):
             raise JournalUnwritable("the run has finished, so no action can be added to its journal")
@@ -124,6 +128,10 @@ class Engine:
             self._inputs.put_nowait((event, self._append(event, sync=sync)))
 
     def _append(self, event: ev.AnyEvent, *, sync: bool = False) -> int:
+        """Append an event to the journal and return its timestamp.
+
+        A failed write aborts the run, and raises JournalUnwritable only for a fault or deployment intent.
+        """
         must_be_on_disk = isinstance(event, _BEFORE_EFFECTS)
         if self._lost and must_be_on_disk:
             raise JournalUnwritable(self._lost)
@@ -133,21 +141,24 @@ class Engine:
             self._lose_record(error)
             if must_be_on_disk:
                 raise
-        try:  # the space that was kept for this has been given back
+        try:  # the reserved disk space has just been released
             return self._journal.append(event, sync=sync).t
         except JournalUnwritable:
             return self._clock.monotonic_ns()
 
     def _lose_record(self, error: JournalUnwritable) -> None:
+        """Release the journal's reserved space, and report the first failed write to the state machine."""
         if not self._lost:
             self._lost = f"{error.message} ({error.hint})"
             self._journal.release_reserve()
             self._tell(do.RecordLost(self._lost))
 
     def _tell(self, given: do.Input) -> None:
+        """Queue an input for the state machine without recording it in the journal."""
         self._inputs.put_nowait((given, self._clock.monotonic_ns()))
 
-    def _perform(self, command: do.Command) -> None:  # noqa: C901, PLR0912  # one case a command
+    def _perform(self, command: do.Command) -> None:  # noqa: C901, PLR0912  # one case per command
+        """Execute a command of the state machine, in a background task if it needs to wait."""
         match command:
             case do.Write():
                 self._append(command.event)
@@ -185,17 +196,21 @@ class Engine:
                 self._undo(self._finish(command.outcome))
 
     def _act(self, work: Coroutine[Any, Any, None]) -> None:
+        """Start a task that is cancelled if the run aborts."""
         self._start(work, self._acting)
 
     def _undo(self, work: Coroutine[Any, Any, None]) -> None:
+        """Start a task, such as a revert or teardown, that keeps running if the run aborts."""
         self._start(work, self._undoing)
 
     def _start(self, work: Coroutine[Any, Any, None], among: set[asyncio.Task[None]]) -> None:
+        """Start a task, and keep it in ``tasks`` until it ends."""
         task = asyncio.create_task(work)
         among.add(task)
         task.add_done_callback(lambda done: self._ended(done, among))
 
     def _ended(self, task: asyncio.Task[None], among: set[asyncio.Task[None]]) -> None:
+        """Remove a finished task from ``tasks``. If it raised an exception, record that and abort the run."""
         among.discard(task)
         if task.cancelled() or (error := task.exception()) is None:
             return
@@ -204,18 +219,24 @@ class Engine:
         if among is self._acting:
             self._tell(do.EngineFailed(reason))
         else:
-            self._outcome = "aborted"  # undoing itself broke: the journal has no end and the watchdog finishes
+            self._outcome = "aborted"  # the cleanup itself failed: leave the journal open for the watchdog
             self._tell(do.EngineFailed(reason))
 
     def _cancel_acts(self) -> set[asyncio.Task[None]]:
-        """At once, in the turn in which the abort is written: an act that is ready to go on would still write its intent."""
+        """Cancel all action tasks and return them.
+
+        This must happen in the same loop iteration that records the abort, or a ready task could still write its intent.
+        """
         stopping = set(self._acting)
         for task in stopping:
             task.cancel()
         return stopping
 
     async def _stopped(self, stopping: set[asyncio.Task[None]]) -> None:
-        """Wait until what acted has ended, so that no intent can follow. The watchdog minds what does not end."""
+        """Wait until the cancelled tasks have ended, so that no intent can follow, and notify the state machine.
+
+        The watchdog handles a task that never ends.
+        """
         if stopping:
             await asyncio.wait(stopping)
         self._tell(do.ActingStopped())
@@ -226,6 +247,7 @@ class Engine:
         self._timers.append(loop.call_later(delay, self._tell, do.TimerFired(command.name)))
 
     async def _deploy(self) -> None:
+        """Deploy the environment, record the intent and the outcome, and start sampling."""
         deadline = self._clock.monotonic_ns() + self._plan.limit.ns
         self.fact(
             ev.DeployIntended(marker=self._environment.marker, data=self._environment.data_folder, deadline=deadline),
@@ -240,6 +262,7 @@ class Engine:
         self.fact(ev.DeployDone(members=members))
 
     def _start_measuring(self) -> None:
+        """Start the sampler and the background watchers for members, the gateway and runner stalls."""
         self._measuring.start(
             self._watch_members,
             lambda: watch_gateway(self._environment, self.fact),
@@ -247,6 +270,7 @@ class Engine:
         )
 
     def _sight_of(self, sampler: Sampling) -> Sight:
+        """Build the live view of the scenario's indicators on top of a sampler."""
         return Sight(
             self._plan.scenario,
             sampler.recorder,
@@ -260,10 +284,14 @@ class Engine:
         )
 
     def _background_broke(self, error: BaseException) -> None:
+        """Abort the run because a background task raised an exception."""
         self._tell(do.EngineFailed(f"{type(error).__name__}: {error}"))
 
     def _held(self) -> frozenset[str]:
-        """Those too whose intent the machine has not heard of yet: their levers may be pulled already."""
+        """Return the members that an active fault has stopped or may crash.
+
+        This includes intents that the state machine has not yet received, because their levers may already have acted.
+        """
         return excused(self._state).union(*self._unheard.values())
 
     def _changed(self, reading: IndicatorReading) -> None:
@@ -273,30 +301,33 @@ class Engine:
         self.fact(ev.GuardTripped(indicator=indicator, detail=detail))
 
     async def _check_prerequisites(self) -> None:
+        """Check the prerequisites, enable the guard rails, and report the result to the state machine."""
         held = await check_prerequisites(self._plan, self._environment, self._measuring.sight, self._clock, fact=self.fact)
-        if held:  # give a mesh that has just come up time to reach its steady state; the baseline then says whether it did
+        if held:  # a system that has just started needs time to reach its steady state, which the baseline then checks
             await self._steadying.good(STEADY_WITHIN)
-        if not self._plan.quiet:  # a guard rail ends a fault: where there is none, the mesh is watched to the end
+        if not self._plan.quiet:  # guard rails exist to end faults, so a run without faults is observed to its end
             self._measuring.sight.guard()
         self._tell(do.PrerequisitesSettled(held))
 
     @property
     def _patience(self) -> Duration:
-        """How long a server of others that answers slowly is waited for."""
+        """How long to wait for a slow external metrics server."""
         metrics = self._plan.environment.metrics
         return metrics.external.patience if metrics is not None and metrics.external is not None else NO_LAG
 
     async def _samples_arrived(self) -> None:
-        """Whatever asks what was seen comes here after the usual lag of those who scrape; a slow server needs longer."""
+        """Wait for samples that a slow metrics server has not delivered within its usual lag."""
         seen = self._clock.monotonic_ns() - self._plan.sample_lag.ns - 2 * self._plan.round_every.ns
         await self._measuring.sight.arrived(seen, within=self._patience)
 
     async def _take_fingerprint(self) -> None:
+        """Record the state of all members before the first fault, and start detecting deaths."""
         self._before = await self._environment.observe()
         self._deaths = Deaths(self._before)
         self.fact(ev.FingerprintTaken(when="before", members=self._before), sync=True)
 
     async def _await_condition(self, node_id: str) -> None:
+        """Wait for the indicator condition of an ``until`` node, and record whether it was met."""
         node = next(node for node in self._plan.nodes if node.id == node_id)
         assert isinstance(node, UntilNode)
         met, detail = await self._measuring.sight.until(
@@ -305,7 +336,7 @@ class Engine:
         self.fact(ev.ConditionDone(node=node_id, met=met, detail=detail))
 
     async def _verify(self) -> None:
-        """Wait, for as long as a rollback may take, until the fingerprint and the indicators are as they were."""
+        """Wait, up to the rollback's time limit, until the members and indicators are restored. Record the result."""
         if not self._state.abort and self._measuring.started:
             await self._samples_arrived()
         await self._actor.outlast(self._before)
@@ -318,17 +349,18 @@ class Engine:
         await self._look_at_members()
         while True:
             await self._await_verified_indicators(until)
-            after, different = await self._compared()  # that took a while, and what is called clean must be so now
+            after, different = await self._compared()  # the wait took time, and the verdict must reflect the current state
             if not different or self._before is None or self._clock.monotonic_ns() >= until:
                 break
-            await asyncio.sleep(0.05)  # a member may serve, hear that another one leads, and start anew
-        if after is not None and self._note_deaths(after, self._held()):  # since the look before, while indicators were awaited
+            await asyncio.sleep(0.05)  # a member may serve, learn that another one leads, and restart
+        if after is not None and self._note_deaths(after, self._held()):  # deaths during the wait for indicators
             after, different = await self._compared()
         if after is not None:
             self.fact(ev.FingerprintTaken(when="after", members=after))
         self.fact(ev.EnvironmentVerified(clean=not different, differences=different), sync=True)
 
     async def _look_last(self) -> None:
+        """End a run without faults: wait for late samples and ongoing outages, then observe the members once more."""
         await self._samples_arrived()
         until = self._clock.monotonic_ns() + self._plan.scenario.rollback.within.ns
         await self._steadying.outages_ended(tolerated(self._plan), until=until)
@@ -336,11 +368,15 @@ class Engine:
         self._tell(do.LookedLast())
 
     async def _compared(self) -> tuple[dict[str, MemberState] | None, tuple[str, ...]]:
-        """Whoever was hit must be ready again where the mesh goes on running; of one that is removed, the objectives tell."""
+        """Return the current member states, and how they differ from the fingerprint before the faults.
+
+        In a persistent environment, targeted members must also be ready. In one that is torn down, the objectives cover that.
+        """
         ready = None if self._state.deploys else self._plan.environment.ready_of
         return await compared(self._environment, self._before, ready=ready, touched=self._actor.touched)
 
     async def _await_verified_indicators(self, until: int) -> None:
+        """Wait until the indicators in ``rollback.verify`` are good, or until the monotonic time ``until``."""
         now = self._clock.monotonic_ns()
         left = Duration(max(0, until - now))
         if self._measuring.started:
@@ -349,6 +385,7 @@ class Engine:
             await asyncio.gather(*(sight.until_good(name, after=now, within=left) for name in names))
 
     async def _teardown(self) -> None:
+        """Stop sampling, collect the members' logs, and tear down the environment."""
         await self._measuring.stop()
         deadline = self._clock.monotonic_ns() + kind_of(self._plan.environment).teardown_within.ns
         self.fact(ev.TeardownIntended(marker=self._environment.marker, deadline=deadline), sync=True)
@@ -358,15 +395,16 @@ class Engine:
         self.fact(ev.TeardownDone(left=left), sync=True)
 
     async def _logs(self) -> list[ev.LogCollected | ev.ProblemNoted]:
-        """Logs are never worth a teardown: where nothing was deployed, or nothing can be read, that is noted."""
+        """Collect the members' logs. A failure is returned as an event, so that it cannot prevent the teardown."""
         try:
             return await self._collect_logs() if self._collect_logs is not None else []
         except (ChaosError, OSError) as error:
             return [ev.ProblemNoted(where="logs", message=str(error))]
 
     async def _finish(self, outcome: ev.Outcome) -> None:
+        """Stop sampling, record any leaked secrets, and write the journal's final entry."""
         await self._measuring.stop()
-        await asyncio.sleep(_HEAR_S)  # a signal that came while teardown held this thread up is heard before the end
+        await asyncio.sleep(_HEAR_S)  # handle a signal that arrived while the teardown blocked this thread
         for leaked in self._find_leaks():
             self._append(leaked)
         self._outcome = "aborted" if self._state.abort else outcome
@@ -374,23 +412,27 @@ class Engine:
         self._tell(do.TimerFired("over"))  # wake the loop
 
     async def _watch_members(self) -> None:
-        """Notice a member that ends although no fault holds it."""
+        """Poll the members in the background, to detect any that exit without an active fault."""
         while True:
             await asyncio.sleep(kind_of(self._plan.environment).look_every_s)
             if self._state.stage not in ("verifying", "tearing", "over"):
                 await self._look_at_members()
 
     async def _look_at_members(self) -> None:
+        """Observe the members once, update the evidence of active faults, and record unexpected deaths."""
         if self._deaths is None:
             return
         held, revision = self._held(), self._actor.revision
-        seen = (await compared(self._environment, self._before))[0] or {}  # that it cannot be seen now says nothing of a member
+        seen = (await compared(self._environment, self._before))[0] or {}  # a failed observation proves nothing
         if seen:
             self._actor.look_again(revision, seen)
         self._note_deaths(seen, held | self._held())
 
     def _note_deaths(self, seen: dict[str, MemberState], held: frozenset[str]) -> bool:
-        """Whether one was no death: somebody deployed the mesh. From then on it is theirs to say what its members run."""
+        """Record the members that died, and return whether one of them was in fact redeployed from outside.
+
+        After a redeployment, binaries and configurations are no longer compared with the fingerprint.
+        """
         died = tuple(self._deaths.look(seen, held)) if self._deaths is not None else ()
         for event in died:
             self.fact(event)
@@ -400,6 +442,7 @@ class Engine:
         return deployed
 
     async def _stop_all(self) -> None:
+        """Cancel all timers and tasks, stop sampling, and wait for the tasks to end."""
         for timer in self._timers:
             timer.cancel()
         await self._measuring.stop()

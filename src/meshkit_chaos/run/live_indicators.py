@@ -1,6 +1,6 @@
-"""What the engine sees of the mesh while it runs: every indicator, round by round, as the judge will see it in the record.
+"""Live evaluation of every indicator during a run, with the same results as the later evaluation of the record.
 
-Feeds guard rails, conditions, prerequisites, the steady-state check and what a rollback must bring back.
+It feeds guard rails, conditions, prerequisites, the steady-state check and the verification of the rollback.
 """
 
 from __future__ import annotations
@@ -25,13 +25,17 @@ NO_LAG: Final = Duration(0)
 
 
 class Hasten(Protocol):
+    """A callback that switches faster sampling of a source on or off."""
+
     def __call__(self, source: str, *, wanted: bool) -> None: ...
 
 
 class Sight:
-    """``facts``: what the journal says so far. ``tripped`` is told when a guard rail trips, once each; ``changed`` whenever an
-    indicator becomes good, bad or unknown. ``lag``: how much later than it was a scrape is known; ``patience``: how long a slow
-    server is waited for beyond that. ``trouble``: what keeps a source from giving rounds. ``hasten``: asks a source more often.
+    """Evaluates the indicators as samples arrive, checks the guard rails, and lets callers wait for a state.
+
+    ``facts``: the journal so far. ``on_trip``: called once for each guard rail that trips. ``on_change``: called whenever an
+    indicator becomes good, bad or unknown. ``lag``: the delay until a scrape is visible. ``patience``: how much longer to wait
+    for a slow server. ``trouble``: returns why a source delivers no rounds. ``hasten``: samples a source more often.
     """
 
     def __init__(
@@ -61,7 +65,7 @@ class Sight:
         self._hasten, self._bad = hasten, set[str]()
 
     def on_round(self, round_: Round) -> None:
-        """Look at every indicator whose rounds these are."""
+        """Evaluate every indicator whose source produced this round, and wake the tasks that wait for one."""
         for name, follower in self._followers.items():
             if follower.source != round_.source:
                 continue
@@ -80,7 +84,7 @@ class Sight:
         changed.set()
 
     def _pace(self, name: str, follower: Follower, *, bad: bool) -> None:
-        """What is bad is looked at more closely, until it is good or unknown."""
+        """Sample the sources of a state indicator more often while it is bad."""
         if self._hasten is None or self._indicators[name].kind != "state":
             return
         self._bad = self._bad | {name} if bad else self._bad - {name}
@@ -89,11 +93,14 @@ class Sight:
             self._hasten(source, wanted=source in closely)
 
     def guard(self) -> None:
-        """From now on guard rails watch. A mesh that is only just coming up has broken nothing yet."""
+        """Start checking the guard rails. They are off at first, so that a system that is starting up trips none."""
         self._guarding = True
 
     def _silent(self, follower: Follower, round_: Round) -> bool:
-        """Whether members that no fault holds gave no answer. A probe that broke is our fault, and no silence."""
+        """Return whether a member without an active fault failed to answer the scrape.
+
+        A broken probe is our own problem, and does not count.
+        """
         if SCRAPE not in follower.sources:
             return False
         scraped = (round_,) if round_.source == SCRAPE else self._sampled.rounds_of(SCRAPE)[-1:]
@@ -102,6 +109,7 @@ class Sight:
         )
 
     def _feed_guards(self, reading: IndicatorReading) -> None:
+        """Pass a reading to its indicator's guard rails, if they are enabled, and report any that trip."""
         if not self._guarding:
             return
         for index, guard in enumerate(self._guards):
@@ -112,7 +120,7 @@ class Sight:
                 self._tripped(fed.indicator, fed.detail)
 
     def last(self, indicator: str) -> IndicatorReading:
-        """What was seen last, and what keeps more from being seen."""
+        """Return an indicator's latest reading, with any problem that keeps its source from delivering more."""
         source = self._followers[indicator].source
         trouble = f": {said}" if (said := self._trouble(source)) else ""
         if not self.points[indicator]:
@@ -123,15 +131,15 @@ class Sight:
         )
 
     def last_good(self) -> dict[str, int]:
-        """When each indicator was last seen to be good, if ever."""
+        """Return the monotonic time at which each indicator was last good, or 0 if it never was."""
         return {name: max((one.end for one in seen if one.state == "good"), default=0) for name, seen in self.points.items()}
 
     def undos(self) -> list[int]:
-        """When the undo of each fault began."""
+        """Return the monotonic times at which reverts began."""
         return [one.revert_intended for one in self._facts.windows if one.revert_intended is not None]
 
     async def arrived(self, until: int, *, within: Duration) -> None:
-        """Wait until what others scraped before an instant has been seen, as long as that takes a slow server at most."""
+        """Wait at most ``within`` for an external metrics server to deliver its scrapes up to the time ``until``."""
         if self._lag == NO_LAG or all(follower.source != SCRAPE for follower in self._followers.values()):
             return
         with suppress(TimeoutError):
@@ -140,11 +148,14 @@ class Sight:
                     await self._changed.wait()
 
     async def until_good(self, indicator: str, *, after: int, within: Duration) -> tuple[bool, str]:
-        """As ``until``, for good."""
+        """Wait for an indicator to be good. Return whether it was in time, and a description of the last reading."""
         return await self.until(indicator, "good", after=after, within=within)
 
     async def until(self, indicator: str, state: Literal["good", "bad"], *, after: int, within: Duration) -> tuple[bool, str]:
-        """Wait for such a round that began at or after ``after`` (monotonic ns); say what was seen last where none came."""
+        """Wait for a round in which an indicator has ``state``, and that began at or after ``after`` (monotonic ns).
+
+        Return whether there was one in time, and a description of that reading or of the last one.
+        """
         lag = self._lag if self._followers[indicator].source == SCRAPE else NO_LAG
         with suppress(TimeoutError):
             async with asyncio.timeout((within + lag).seconds):
@@ -153,7 +164,7 @@ class Sight:
                     checked = len(self.points[indicator])
                     await self._changed.wait()
         met = self._met(indicator, state, after=after)
-        if met is None and lag != NO_LAG:  # a slow server tells later of what was in time
+        if met is None and lag != NO_LAG:  # a slow server may deliver a timely sample late
             await self.arrived(after + within.ns, within=self._patience)
             met = self._met(indicator, state, after=after, by=after + within.ns)
         if met is None:
@@ -161,23 +172,28 @@ class Sight:
         return True, reading_of(self._indicators[indicator], met).detail
 
     def _met(self, indicator: str, state: str, *, after: int, by: int | None = None, skip: int = 0) -> IndicatorPoint | None:
-        """The first such point that began at or after an instant. Several may come at once: none is passed over."""
+        """Return an indicator's first point with ``state`` that began at or after ``after``, or None.
+
+        Several points may arrive at once, and all are considered. ``by`` is the latest tick, and ``skip`` the number already
+        checked.
+        """
         points = self.points[indicator][skip:]
         later = takewhile(lambda point: point.end >= after, reversed(points))
         found = [point for point in later if point.state == state and point.start >= after and (by is None or point.tick <= by)]
         return found[-1] if found else None
 
     async def settled(self, *, after: int) -> None:
-        """Wait until every indicator has been good for as long as any objective asks, up to a round from ``after`` on."""
+        """Wait until every indicator has been good for the longest settle time, up to a round from ``after`` on."""
         while not all(self._has_settled(points, after) for points in self.points.values()):
             await self._changed.wait()
 
     def _has_settled(self, points: Sequence[IndicatorPoint], after: int) -> bool:
+        """Return whether the points end with a good streak of the settle time whose last point began from ``after`` on."""
         good = takewhile(lambda point: point.state == "good", reversed(points))
         return any(points[-1].end - point.end >= self._settle for point in good) and points[-1].start >= after
 
     async def unsteady(self, indicators: Sequence[str], *, since: int, within: Duration) -> bool:
-        """Wait for a round since an instant in which one of them was not good; whether there was one in time."""
+        """Wait at most ``within`` for one of the indicators not to be good since ``since``. Return whether that happened."""
         with suppress(TimeoutError):
             async with asyncio.timeout(within.seconds):
                 while all(self._good_since(name, since) for name in indicators):
@@ -186,12 +202,15 @@ class Sight:
         return False
 
     def _good_since(self, indicator: str, since: int) -> bool:
-        """A single lost round hides no outage."""
+        """Return whether an indicator has been good since a time. A single lost round is ignored: it hides no outage."""
         seen = list(takewhile(lambda one: one.start >= since, reversed(self.points[indicator])))
         return all(one.state == "good" or one.lost for one in seen) and not any(a.lost and b.lost for a, b in pairwise(seen))
 
     def good_since(self, indicator: str, since: int, *, least: int = 2) -> tuple[bool, str]:
-        """Whether every round since an instant was good, of which there must be ``least``."""
+        """Return whether an indicator was good in every round since a time, and an explanation.
+
+        At least ``least`` rounds are required.
+        """
         seen: Sequence[IndicatorPoint] = [point for point in self.points[indicator] if point.start >= since]
         seen = without_lost(seen) if least else seen
         wrong = next((point for point in seen if point.state != "good"), None)
@@ -207,7 +226,7 @@ class Sight:
 
 
 def reading_of(indicator: Indicator, point: IndicatorPoint) -> IndicatorReading:
-    """A point in words."""
+    """Convert an indicator's point to a reading with a human-readable description of its value."""
     word = "its increase since the previous sample" if indicator.kind == "event" else "its value"
     detail = point.reason if point.value is None else f"{word} is {point.value:g}; expected {indicator.band}"
     if indicator.alert:

@@ -1,14 +1,14 @@
 """The run as a pure state machine: ``step(state, input, now) -> (state, commands)``.
 
-It holds every rule of timing, guard rails, abort and rollback, and knows no clock and no I/O. Its rules:
+It contains every rule about timing, guard rails, abort and rollback, and uses no clock and no I/O. The rules:
 
-* No fault before deployment, prerequisites, steady state and fingerprint are through; none after an abort was decided.
-* Where nothing is done to the mesh, it need not be steady first, and nothing is undone or compared: how it is, is the question.
-* One target is resolved at a time, so that branches that run at once never exceed the blast radius or take one member twice.
-* A held injection is changed (its ramp) only while it is in force, and never while it is being undone.
-* Rollback begins once everything in flight has stopped: an intent that was written in the instant of the abort is undone too.
-* Whatever was intended and not undone is reverted, newest first, whatever ended the run; then the environment is verified.
-* The settle phase lasts until every objective has been watched for as long as its estimator needs.
+* No fault is injected before deployment, prerequisites, steady state and fingerprint are complete, or after an abort.
+* A run without faults needs no steady state, and nothing is reverted or compared: its purpose is to observe the system.
+* Targets are resolved one at a time, so that parallel branches never exceed the blast radius or pick the same member.
+* A ramp changes an injection only while it is active, and never while it is being reverted.
+* Rollback begins once all running operations have stopped, so an intent written during the abort is reverted too.
+* However the run ends, outstanding injections are reverted, newest first. Then the environment is verified.
+* The settle phase lasts until every objective has been observed for as long as its estimator needs.
 """
 
 from __future__ import annotations
@@ -44,10 +44,11 @@ Steps = tuple["State", tuple[do.Command, ...]]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class State:
-    """``outstanding``: injections intended and not undone, oldest first, with their members. Instants are monotonic ns.
+    """The immutable state of a run in the state machine. Times are monotonic ns.
 
-    ``resolving``: the inject node whose target is being resolved, until its intent is written. ``steady_by``: until when
-    a steady stretch is waited for.
+    ``outstanding``: the injections that were intended and not yet reverted, oldest first, with their members. ``resolving``:
+    the inject node whose target is being resolved, until its intent is written. ``steady_by``: the deadline for a steady
+    baseline.
     """
 
     plan: Plan
@@ -67,8 +68,11 @@ class State:
     steady_by: int = 0
 
 
-def step(state: State, given: do.Input, now: int) -> Steps:  # noqa: C901, PLR0911, PLR0912  # one case an input reads best
-    """Apply one input. Total: an input that means nothing in this stage changes nothing."""
+def step(state: State, given: do.Input, now: int) -> Steps:  # noqa: C901, PLR0911, PLR0912  # one case per input reads best
+    """Apply one input to the run's state, and return the new state and the commands to execute.
+
+    An input that has no meaning in the current stage changes nothing.
+    """
     match given:
         case do.Begin() if state.phase is None and not state.abort:
             return _begin(state)
@@ -109,12 +113,12 @@ def step(state: State, given: do.Input, now: int) -> Steps:  # noqa: C901, PLR09
         case ev.MemberDied(member=member) if member == SWITCH:
             return _abort(state, "the isolated network is gone, because its switch process exited")
         case ev.MemberDied() if not state.deploys and state.outstanding:
-            # Others use this mesh too. Whoever fell or was replaced there, a fault on top of it is more than was asked for.
+            # Others use this system too. A fault on top of a failed or replaced member would exceed what was planned.
             return _abort(state, f"{given.member} changed: {given.detail}")
         case do.RecordLost() | do.EngineFailed():
             return _abort(state, given.reason)
         case do.ActingStopped() if state.stage == "stopping":
-            # Where no step was begun, nothing was touched, so nothing is rolled back or verified.
+            # If no step has started, nothing was touched, so there is nothing to roll back or verify.
             return _rollback(state, state.abort, now) if state.started and not state.plan.quiet else _teardown(state)
         case ev.EnvironmentVerified() | do.LookedLast() if state.stage == "verifying":
             return _teardown(state)
@@ -125,12 +129,14 @@ def step(state: State, given: do.Input, now: int) -> Steps:  # noqa: C901, PLR09
 
 
 def _enter(state: State, phase: PhaseName) -> Steps:
+    """Switch to a phase and record that in the journal, unless the run is already in it."""
     if state.phase == phase:
         return state, ()
     return replace(state, phase=phase), (do.Write(ev.PhaseEntered(phase=phase)),)
 
 
 def _begin(state: State) -> Steps:
+    """Start the run: deploy the environment if the run owns it, or else check the prerequisites."""
     if state.deploys:
         state, entered = _enter(state, "deploy")
         return state, (*entered, do.Deploy())
@@ -138,11 +144,13 @@ def _begin(state: State) -> Steps:
 
 
 def _check_prerequisites(state: State) -> Steps:
+    """Enter the prerequisites phase, and tell the engine to check them."""
     state, entered = _enter(replace(state, stage="checking"), "prerequisites")
     return state, (*entered, do.CheckPrerequisites())
 
 
 def _baseline(state: State, now: int) -> Steps:
+    """Enter the baseline phase, schedule its check, and start the scenario's timeout."""
     plan = state.plan
     by = now + (plan.scenario.steady_state.within + plan.moment + plan.sample_lag).ns
     state, entered = _enter(replace(state, stage="baseline", baseline_since=now, steady_by=by), "baseline")
@@ -150,30 +158,37 @@ def _baseline(state: State, now: int) -> Steps:
 
 
 def _baseline_anew(state: State, now: int) -> Steps:
-    """It is steady again: what was seen so far is no baseline, and the phase begins once more."""
+    """Start the baseline phase again after the steady state has returned, discarding the earlier samples."""
     return replace(state, baseline_since=now), (do.Write(ev.PhaseEntered(phase="baseline")), _stretch(state, now))
 
 
 def _stretch(state: State, now: int) -> do.Command:
-    """Look back once the stretch is over; where another may follow, as soon as it is known to be no steady one."""
+    """Return the command that checks the baseline at its end.
+
+    If the scenario may wait for another steady period, the check ends as soon as the steady state is violated.
+    """
     ends = now + _lasting(state)
     waits = state.plan.scenario.steady_state.within.ns and not state.plan.scenario.quiet
     return do.CheckSteadyState(now, ends) if waits else do.SetTimer("baseline", ends)
 
 
 def _lasting(state: State) -> int:
-    """Two rounds are the least that a baseline can be known by; where others scrape, they are seen only after a while."""
+    """Return the length of the baseline in ns.
+
+    With an external metrics server, it covers at least two rounds, plus the lag until they are visible.
+    """
     lasting, lag = state.plan.steady_for.ns, state.plan.sample_lag.ns
     return max(lasting, 2 * state.plan.round_every.ns) + lag if lag else lasting
 
 
 def _unsteady(state: State, now: int) -> Steps:
-    """Wait until it is good again, as long as a whole stretch still fits in."""
+    """Wait for the steady state to return if there is still time for a full baseline, or else abort."""
     left = state.steady_by - _lasting(state) - now
     return (state, (do.AwaitSteadyState(left),)) if left > 0 else _abort(state, NOT_STEADY)
 
 
 def _timer(state: State, name: str, now: int) -> Steps:
+    """Advance the run after the named timer has fired."""
     if name == "baseline" and state.stage == "baseline":
         return state, (do.TakeFingerprint() if state.plan.scenario.quiet else do.CheckSteadyState(state.baseline_since),)
     if name == "timeout" and state.stage not in _UNDOING:
@@ -192,11 +207,12 @@ def _timer(state: State, name: str, now: int) -> Steps:
 
 
 def _node_done(state: State, node: str, now: int) -> Steps:
+    """Mark a plan node as done, and start the nodes that were waiting for it."""
     return _schedule(replace(state, done=state.done | {node}), now)
 
 
 def _schedule(state: State, now: int) -> Steps:
-    """Start every node whose predecessors are done; go on when there is none left."""
+    """Start every plan node whose predecessors are done, and move on to the next stage once all are done."""
     if state.stage != "steps":
         return state, ()
     out: list[do.Command] = []
@@ -217,19 +233,20 @@ def _schedule(state: State, now: int) -> Steps:
 
 
 def _idle(state: State) -> bool:
-    """Nothing is being injected or reverted right now: only waits run."""
+    """Return whether no injection, adjustment or revert is in progress."""
     acting = {node.id for node in state.plan.nodes if isinstance(node, InjectNode | AdjustNode | RevertNode)}
     return not (state.started - state.done) & acting
 
 
 def _start(state: State, node: Node, now: int) -> Steps:
+    """Return the state and commands that start one node of the plan."""
     match node:
         case InjectNode():
             state, entered = _enter(replace(state, resolving=node.id), "inject")
             return state, (*entered, _injection(state, node))
         case AdjustNode():
             if node.injection not in state.outstanding or node.injection in state.reverting:
-                return replace(state, done=state.done | {node.id}), ()  # what follows it is looked at next
+                return replace(state, done=state.done | {node.id}), ()  # its successors are scheduled next
             return state, (do.Adjust(node.id),)
         case HoldNode():
             return state, (do.SetTimer(f"hold:{node.id}", now + node.lasting.ns),)
@@ -244,7 +261,7 @@ def _start(state: State, node: Node, now: int) -> Steps:
 
 
 def _leave_out(state: State, node: LeftOutNode, now: int) -> Steps:
-    """Nothing is done, at the instant at which it would be: what is judged counts from there."""
+    """Record the time at which a control run skips an injection or revert, because objectives count from it."""
     state, entered = _enter(state, "revert" if node.undo else "inject")
     done = do.Write(ev.HoldDone(node=node.id))
     instants = {**(state.reverted if node.undo else state.injected), node.injection: now}
@@ -253,9 +270,10 @@ def _leave_out(state: State, node: LeftOutNode, now: int) -> Steps:
 
 
 def _injection(state: State, node: InjectNode) -> do.Inject:
-    """Whom the fault may hit: of two that exclude each other, each has its own members; others may be laid over what is there.
+    """Build the command for an inject node, with the members to avoid and the remaining blast radius.
 
-    Only members are in the blast radius, not what they need.
+    Faults that exclude each other need separate members, and other faults may overlap. Dependencies do not count towards the
+    blast radius.
     """
     services = state.plan.environment.services
     under = frozenset(member for members in state.outstanding.values() for member in members if member not in services)
@@ -264,21 +282,23 @@ def _injection(state: State, node: InjectNode) -> do.Inject:
 
 
 def taken(state: State) -> frozenset[str]:
-    """The members that a fault has taken away: down or frozen, so that their silence is no surprise."""
+    """Return the members that an active fault has stopped or paused."""
     return _under(state, lambda fault: fault.silences)
 
 
 def excused(state: State) -> frozenset[str]:
-    """Those too that may end or fall silent of what holds them."""
+    """Return the members that an active fault has stopped or may crash."""
     return _under(state, lambda fault: fault.excuses)
 
 
 def _under(state: State, fits: Callable[[Fault], bool]) -> frozenset[str]:
+    """Return the members of the outstanding injections whose fault satisfies ``predicate``."""
     kinds = {node.id: CATALOGUE[node.step.fault] for node in state.plan.nodes if isinstance(node, InjectNode)}
     return frozenset(member for node, members in state.outstanding.items() if fits(kinds[node]) for member in members)
 
 
 def _condition(state: State, given: ev.ConditionDone, now: int) -> Steps:
+    """Complete an ``until`` node, or abort if its condition was not met and the step may not continue."""
     node = next((node for node in state.plan.nodes if node.id == given.node), None)
     if isinstance(node, UntilNode) and not given.met and not node.or_go_on:
         return _abort(state, f"step {given.node}: {given.detail}")
@@ -286,6 +306,7 @@ def _condition(state: State, given: ev.ConditionDone, now: int) -> Steps:
 
 
 def _steps_over(state: State, now: int) -> Steps:
+    """After the last step, hold any active faults until ``converge`` objectives are observed, or else settle."""
     if not state.outstanding:
         return _settle(state, now)
     state, entered = _enter(replace(state, stage="observing"), "hold")
@@ -293,6 +314,7 @@ def _steps_over(state: State, now: int) -> Steps:
 
 
 def _settle(state: State, now: int) -> Steps:
+    """Enter the settle phase, and set the timer that ends it."""
     state, entered = _enter(replace(state, stage="settling"), "settle")
     timer = do.SetTimer("settled", settled_by(state.plan, state.injected, state.reverted, now=now))
     early = good_enough_from(state.plan, state.injected, state.reverted, now=now)
@@ -300,7 +322,7 @@ def _settle(state: State, now: int) -> Steps:
 
 
 def _abort(state: State, reason: str) -> Steps:
-    """Decide, once, that no further fault comes; undo whatever may be in force."""
+    """Abort the run: record the first reason, and stop all actions so that the rollback can begin."""
     if state.abort or state.stage in _UNDOING:
         noted = state.abort or reason
         return replace(state, abort=noted), () if state.abort else (do.Write(ev.AbortDecided(reason=reason)),)
@@ -309,6 +331,7 @@ def _abort(state: State, reason: str) -> Steps:
 
 
 def _rollback(state: State, reason: str, now: int) -> Steps:
+    """Record the start of the rollback, and revert the newest outstanding injection."""
     state = replace(state, stage="rollback")
     started = do.Write(ev.RollbackStarted(reason=reason))
     state, entered = _enter(state, "revert")
@@ -317,7 +340,10 @@ def _rollback(state: State, reason: str, now: int) -> Steps:
 
 
 def _next_revert(state: State, now: int) -> Steps:
-    """Newest first, one after the other; one that a step is already reverting is waited for."""
+    """Revert the newest outstanding injection, or finish the rollback if none is left.
+
+    Reverts run one at a time, so a revert that a step has already started is awaited first.
+    """
     if state.reverting:
         return state, ()
     pending = [node for node in reversed(state.outstanding) if node not in state.left]
@@ -329,6 +355,7 @@ def _next_revert(state: State, now: int) -> Steps:
 
 
 def _revert_ended(state: State, given: ev.RevertDone | ev.RevertFailed, now: int) -> Steps:
+    """Note a finished or failed revert, and continue the rollback or the steps. A failure in a step aborts the run."""
     node = given.node
     state = replace(state, reverting=state.reverting - {node})
     if isinstance(given, ev.RevertDone):
@@ -345,22 +372,24 @@ def _revert_ended(state: State, given: ev.RevertDone | ev.RevertFailed, now: int
 
 
 def _await_samples(state: State, now: int) -> Steps:
-    """What was sampled in the settle phase must have become visible before the run may end."""
+    """Enter the verify phase after a delay, so that the samples of the settle phase become visible first."""
     state, entered = _enter(replace(state, stage="verifying"), "verify")
     return state, (*entered, do.SetTimer("arrived", now + state.plan.sample_lag.ns))
 
 
 def _verify(state: State) -> Steps:
+    """Enter the verify phase, and tell the engine to check the members."""
     state, entered = _enter(replace(state, stage="verifying"), "verify")
     return state, (*entered, _last_look(state))
 
 
 def _last_look(state: State) -> do.Verify | do.LookLast:
-    """Only what was touched can have been left otherwise than it was found."""
+    """Return the command for the final check: a full verification, or only an observation if there were no faults."""
     return do.LookLast() if state.plan.quiet else do.Verify()
 
 
 def _teardown(state: State) -> Steps:
+    """Tear down the environment if the run deployed it, or else finish the run."""
     if not state.deploys:
         return _finish(state)
     state, entered = _enter(replace(state, stage="tearing"), "teardown")
@@ -368,4 +397,5 @@ def _teardown(state: State) -> Steps:
 
 
 def _finish(state: State) -> Steps:
+    """End the run as aborted or completed."""
     return replace(state, stage="over"), (do.Finish("aborted" if state.abort else "completed"),)

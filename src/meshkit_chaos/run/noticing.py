@@ -1,4 +1,7 @@
-"""When members that levers start anew begin to run: a lever returns only once they are ready, and that takes its own time."""
+"""Detects when the new processes of restarted members start.
+
+A lever returns only once the member is ready, which is later.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +19,10 @@ _LOOK_EVERY_S: Final = 0.05
 
 
 class Running:
-    """The last of the members started from ``not_before`` to ``since`` (monotonic ns). None where that was not seen."""
+    """The interval in which the last member's process started: from ``not_before`` to ``since``, in monotonic ns.
+
+    A bound is None if it was not observed.
+    """
 
     def __init__(self) -> None:
         self.not_before: int | None = None
@@ -27,7 +33,10 @@ class Running:
 async def noticing(
     environment: Environment, clock: Clock, calls: tuple[LeverCall, ...], *, instead_of: Mapping[str, MemberState] | None = None
 ) -> AsyncIterator[Running]:
-    """Look while the levers are pulled. ``instead_of``: what ran before, in whose place another process must be."""
+    """Measure when the members that ``calls`` start begin to run, while the body executes those calls.
+
+    ``replacing`` holds the earlier member states. Only a process with a different identity counts as started.
+    """
     running = Running()
     members = {call.member for call in calls if isinstance(call, Start | Join)}
     if not members:
@@ -49,10 +58,12 @@ async def noticing(
 
 
 def _identities(members: set[str], states: Mapping[str, MemberState] | None) -> dict[str, str]:
+    """Return each member's process identity in ``states``, or an empty string if it is unknown."""
     return {name: states[name].identity if states and name in states else "" for name in members}
 
 
 async def _look(environment: Environment, clock: Clock, running: Running, before: dict[str, str]) -> None:
+    """Poll until every member in ``before`` is up with a new process identity, and update ``bounds``."""
     while running.since is None:
         await asyncio.sleep(_LOOK_EVERY_S)
         with contextlib.suppress(EnvironmentProblem):

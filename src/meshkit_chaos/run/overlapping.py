@@ -1,4 +1,4 @@
-"""The injections of a run that are in force together: their proofs, and the lever calls that one makes another put off."""
+"""Tracks overlapping injections: the evidence of their effects, and lever calls that another fault defers."""
 
 from __future__ import annotations
 
@@ -14,9 +14,9 @@ from meshkit_chaos.faults import Fault, Join, LeverCall, Lift, Start, States
 from meshkit_chaos.faults.proof import InjectionProof
 
 _LIFT_WITHIN_S: Final = 2.0
-"""A lift that needs an answer from a frozen member never ends, and waiting for it would prolong the pause."""
+"""The timeout for lifting a fault from a paused member, which may never answer. Waiting would prolong the pause."""
 _SHARE_OF_LIMIT: Final = 0.9
-"""A call that may be deferred is given up before its caller's time limit."""
+"""The share of the caller's time limit after which a call that may be deferred is abandoned."""
 
 
 class ActiveInjections:
@@ -33,7 +33,7 @@ class ActiveInjections:
 
     @contextlib.contextmanager
     def changing(self, members: Collection[str]) -> Iterator[None]:
-        """Levers act on these members: an observation that overlaps this block says nothing about them."""
+        """Mark members as being changed by levers, so that observations that overlap this block ignore them."""
         self._changing.update(members)
         try:
             yield
@@ -43,18 +43,18 @@ class ActiveInjections:
             self._changed_at |= dict.fromkeys(members, self.revision)
 
     def observe(self, seen: States, *, revision: int, now: int) -> None:
-        """Add an observation that began at ``revision`` to every proof."""
+        """Add member states, observed starting at ``revision``, to the evidence of every active injection."""
         changing = {*self._changing, *(member for member, at in self._changed_at.items() if at > revision)}
         for proof in self.proofs.values():
             others = [other for other in self.proofs.values() if other is not proof]
             proof.observe(seen, now=now, others=others, changing=changing)
 
     def faults_on(self, member: str) -> list[Fault]:
-        """The lasting faults that hold a member."""
+        """Return the active faults on a member, except momentary ones."""
         return [proof.fault for proof in self.proofs.values() if member in proof.members and not proof.fault.momentary]
 
     def undo_of(self, fault: Fault, members: Collection[str], undo: tuple[LeverCall, ...]) -> tuple[LeverCall, ...]:
-        """The calls for a revert: its own, then those deferred on its members.
+        """Return the calls for a revert: its own, followed by those that were deferred on its members.
 
         A member that another fault has stopped is started by that fault's revert, not earlier.
         """
@@ -66,15 +66,15 @@ class ActiveInjections:
         return tuple(call for call in calls if not (isinstance(call, Start) and self._silenced(call.member)))
 
     async def pull(self, call: LeverCall, *, within_s: float) -> None:
-        """Pull a lever. If another fault on the member makes it fail, defer it to that fault's revert.
+        """Run a lever call. If another fault on the member makes it fail, defer it to that fault's revert.
 
-        A member may be unable to start on a full disk, and a frozen one cannot be asked to undo anything.
+        For example, a member may be unable to start on a full disk, and a paused member cannot undo anything.
         """
         if not self._hindered(call):
             await self._environment.pull(call)
             return
         blind = isinstance(call, Lift) and self._silenced(call.member)
-        if blind:  # a silent member cannot show that the lift worked
+        if blind:  # a stopped member cannot show that the lift worked
             self._deferred[call] = None
         try:
             async with asyncio.timeout(min(within_s * _SHARE_OF_LIMIT, _LIFT_WITHIN_S if blind else within_s)):
@@ -85,7 +85,9 @@ class ActiveInjections:
             self._deferred[call] = None
 
     def _hindered(self, call: LeverCall) -> bool:
+        """Return whether another active fault on the member may make this start, join or lift call fail."""
         return isinstance(call, Start | Join | Lift) and any(fault.excuses for fault in self.faults_on(call.member))
 
     def _silenced(self, member: str) -> bool:
+        """Return whether an active fault has stopped or paused the member."""
         return any(fault.silences for fault in self.faults_on(member))

@@ -1,4 +1,4 @@
-"""Try again until it worked: with pauses that grow, up to a stated limit. For whoever undoes while nobody looks."""
+"""Retries with exponential backoff up to a time limit, for unattended rollbacks."""
 
 from __future__ import annotations
 
@@ -11,14 +11,18 @@ from meshkit_chaos.clock import Clock
 from meshkit_chaos.slo import Duration
 
 TRIES_FOR: Final = Duration.parse("12h")
-"""A night, and the hours until somebody looks."""
+"""How long to keep retrying: overnight, plus the hours until a person checks."""
 _FIRST_PAUSE_NS: Final = 10**9
 _LONGEST_PAUSE_NS: Final = 60 * 10**9
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Tries:
-    """Where it stands when one more has failed. ``again``: when the next comes; ``until``: when the last may (wall ns)."""
+    """The state of a retry loop after a failed attempt.
+
+    ``count``: the attempts so far. ``next_at``: the time of the next one, or 0. ``until``: the deadline. Times are wall-clock
+    ns.
+    """
 
     count: int
     again: int
@@ -32,7 +36,10 @@ async def until_done(
     failed: Callable[[Tries], object],
     lasting: Duration = TRIES_FOR,
 ) -> bool:
-    """Whether an attempt said that it is done. ``failed`` hears of each that did not; ``again`` is 0 behind the last."""
+    """Call ``attempt`` with exponential backoff until it returns true. Return false if ``limit`` expires first.
+
+    ``on_failure`` is called after each failed attempt. After the last one, its ``next_at`` is 0.
+    """
     until = clock.monotonic_ns() + lasting.ns
     pause, tries = _FIRST_PAUSE_NS, 0
     while not await attempt():

@@ -1,4 +1,4 @@
-"""What must be true before a run may touch anything."""
+"""Checks the prerequisites of a scenario before the run injects any fault."""
 
 from __future__ import annotations
 
@@ -20,7 +20,10 @@ _CHECK_TIMEOUT: Final = Duration(10**9)
 
 
 async def check_prerequisites(plan: Plan, environment: Environment, sight: Sight, clock: Clock, *, fact: FactWriter) -> bool:
-    """Check all of them, also behind one that does not hold: the reader wants the whole list."""
+    """Check and record every prerequisite, and return whether all are met.
+
+    A failure does not end the checks, so that the user sees the whole list.
+    """
     held = True
     for prerequisite in plan.scenario.prerequisites:
         name, good, detail = await _check(prerequisite, environment, sight, clock)
@@ -30,6 +33,7 @@ async def check_prerequisites(plan: Plan, environment: Environment, sight: Sight
 
 
 async def _check(prerequisite: Prerequisite, environment: Environment, sight: Sight, clock: Clock) -> tuple[str, bool, str]:
+    """Check one prerequisite, and return its name, whether it is met, and an explanation."""
     match prerequisite:
         case MembersPrerequisite():
             return await _members(prerequisite, environment)
@@ -42,12 +46,13 @@ async def _check(prerequisite: Prerequisite, environment: Environment, sight: Si
 
 
 async def _members(prerequisite: MembersPrerequisite, environment: Environment) -> tuple[str, bool, str]:
+    """Check that the required number of members is up. Return a name, whether that is so, and an explanation."""
     name = f"members{f' with role {prerequisite.role}' if prerequisite.role else ''} {prerequisite.up}"
     try:
         seen = await environment.observe()
     except EnvironmentProblem as error:
         return name, False, f"they could not be observed: {error.message}"
-    mesh = environment.capabilities().members  # clients of the mesh are seen too, and do not count
+    mesh = environment.capabilities().members  # clients are observed too, but do not count
     able = {name for name, state in seen.items() if name in mesh and state.up and not state.paused}
     if prerequisite.role is not None:
         able &= await environment.holders(prerequisite.role)
@@ -58,6 +63,7 @@ async def _members(prerequisite: MembersPrerequisite, environment: Environment) 
 
 
 async def _everywhere(prerequisite: CheckPrerequisite, environment: Environment) -> tuple[str, bool, str]:
+    """Repeat a check until it succeeds on every member or times out. Return a name, the result and an explanation."""
     members = environment.capabilities().members
     wrong = ["it has not been checked yet"]
     try:

@@ -1,7 +1,6 @@
-"""Put an environment right that outlives its runs, where no record tells what was done to it.
+"""Recovery of a persistent environment when no journal shows what was done to it.
 
-Takes its folder; gives what is wrong, in words. Nothing tells what the members were before, so all that is asked of them is to
-run and to be ready.
+The original state of the members is unknown, so they are only required to be running and ready.
 """
 
 from __future__ import annotations
@@ -25,7 +24,7 @@ _LOOK_EVERY_S: Final = 0.2
 
 
 async def accept(folder: Path) -> Undone:
-    """Take the mesh for right as it is now, if every member is up, not paused, and ready."""
+    """Mark an environment as recovered in its current state, if every member is up, not paused, and ready."""
     with held_for(folder, Undoer(writer="recover", reason="")):
         environment = _open(folder)
         try:
@@ -38,9 +37,10 @@ async def accept(folder: Path) -> Undone:
 
 
 async def look_without_record(folder: Path, run_folder: Path, *, broken: bool) -> Undone:
-    """Look whether all members run. ``broken``: a run is known to have left the mesh so; then who does not run is started.
+    """Check that all members of an environment are running, and mark it as recovered if they are.
 
-    Raises EnvironmentBusy while somebody holds it: a run that is just beginning has no record either.
+    ``broken`` means that a run is known to have left it dirty; the stopped members of an attached system are then started.
+    Raises EnvironmentBusy while the lease is held, because a run that is just starting has no journal either.
     """
     with held_for(folder, Undoer(writer="recover", reason="")):
         environment = _open(folder)
@@ -57,6 +57,7 @@ async def look_without_record(folder: Path, run_folder: Path, *, broken: bool) -
 
 
 def _open(folder: Path) -> StandingEnvironment:
+    """Open the environment in a directory. Raises CannotRun if there is none."""
     environment = open_environment(folder)
     if environment is None:
         raise CannotRun(
@@ -66,6 +67,7 @@ def _open(folder: Path) -> StandingEnvironment:
 
 
 def _deployed(seen: dict[str, MemberState], folder: Path, run_folder: Path) -> Undone:
+    """Report the members of a deployed environment that are not running, with advice on its missing journal."""
     wrong = not_running(seen)
     if not wrong:
         return Undone(acted=False)
@@ -75,7 +77,10 @@ def _deployed(seen: dict[str, MemberState], folder: Path, run_folder: Path) -> U
 
 
 async def _attached(environment: StandingEnvironment, *, broken: bool) -> Undone:
-    """What nobody's run is known to have broken may be somebody's work: that is only told."""
+    """Check the members of an attached system, and start or resume them if a run is known to have ``broken`` it.
+
+    Other problems are only reported, because they may be deliberate.
+    """
     if acting := await environment.quiesce():
         return Undone(acted=False, left=acting)
     wrong = await _wrong(environment)
@@ -92,11 +97,12 @@ async def _attached(environment: StandingEnvironment, *, broken: bool) -> Undone
 
 
 def _mending(member: str, state: MemberState) -> LeverCall | None:
+    """Return the lever call that resumes a paused member or starts a stopped one, or None if it is running."""
     return Resume(member) if state.paused else None if state.up else Start(member)
 
 
 async def _wrong(environment: StandingEnvironment) -> tuple[str, ...]:
-    """A member that has just come back may need a moment until it is ready."""
+    """Describe the members that are down, paused or not ready, after giving running members time to become ready."""
     clock = SystemClock()
     until = clock.monotonic_ns() + ready_soon(environment.state.description)
     while True:

@@ -1,7 +1,7 @@
-"""Undo what a dead runner left: the same acts whether the watchdog does them at once or ``recover`` does them later.
+"""Rolls back a run whose runner has died. The watchdog and the ``recover`` command share this code.
 
-Only a record of this user, of this boot and of a registered environment is acted upon; the undo is typed lever calls, and how a
-member is started is read from the environment's own folder, never from the journal.
+Only a record of this user, this boot and a registered environment is acted on. The undo consists of typed lever calls, and the
+command that starts a member is read from the environment's directory, never from the journal.
 """
 
 from __future__ import annotations
@@ -37,9 +37,10 @@ from meshkit_chaos.scenario.kinds.table import is_deployed, kind_of
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Undone:
-    """``left``: what is still wrong, in words; empty when all is as it was. ``acted``: whether anything was to be done.
+    """The result of rolling back a run or recovering an environment.
 
-    ``unwritten``: the part of ``left`` that is only about the journal.
+    ``acted``: whether there was anything to do. ``left``: the remaining problems, empty if everything is restored.
+    ``unwritten``: the part of ``left`` that only concerns writing the journal.
     """
 
     acted: bool
@@ -48,14 +49,15 @@ class Undone:
 
     @property
     def whole(self) -> bool:
-        """Whether nothing is wrong with the members."""
+        """Whether the members are restored, even if the journal could not be written."""
         return self.left == self.unwritten
 
 
 def folder_of_environment(run_folder: Path, started: ev.RunStarted) -> Path:
-    """Where the run's environment keeps its state. Raises CannotRun for a place that is not the registered one.
+    """Return the directory in which a run's environment keeps its state.
 
-    An attached mesh may be registered on any machine, by its name.
+    Raises CannotRun if the journal names a directory other than the registered one. An attached system may be registered by its
+    name on any machine.
     """
     if not started.deployed:
         folder = environment_folder(started.environment_id)
@@ -69,13 +71,13 @@ def folder_of_environment(run_folder: Path, started: ev.RunStarted) -> Path:
 
 
 def refuse_foreign(run_folder: Path, started: ev.RunStarted) -> None:
-    """Raises CannotRun for the record of another user or of another boot of the machine.
+    """Raise CannotRun if a run belongs to another user or to an earlier boot of the machine.
 
-    The mesh of a record from another machine is still there, if it was an attached one; users have other numbers there.
+    An attached system still exists when its record comes from another machine, where user ids differ.
     """
     try:
         owner = run_folder.lstat().st_uid
-    except FileNotFoundError:  # the results were deleted; only a watchdog comes here, with what it read itself
+    except FileNotFoundError:  # the results were deleted; only the watchdog gets here, with what it read earlier
         owner = started.owner
     elsewhere = started.boot != boot_id()
     attached = not is_deployed(started.plan.environment) and not started.deployed
@@ -90,9 +92,10 @@ def refuse_foreign(run_folder: Path, started: ev.RunStarted) -> None:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Undoer:
-    """Who undoes, and why. ``known``: what was read of the journal earlier, for when it is not there any more.
+    """Which process rolls back a run, why, and how.
 
-    ``has_lease``: the environment is held for it already. ``records``: False behind the end of a journal, which stays as it is.
+    ``known``: an earlier copy of the journal, in case the file is gone. ``has_lease``: the caller already holds the
+    environment's lease. ``records``: whether to write to the journal, which stays unchanged after its final entry.
     """
 
     writer: ev.Writer
@@ -103,10 +106,10 @@ class Undoer:
 
 
 async def undo_run(run_folder: Path, clock: Clock, by: Undoer) -> Undone:
-    """Take the journal over and undo.
+    """Take over the journal of a dead runner, and revert its faults or tear down its environment.
 
-    Raises BlockingIOError while the runner lives, EnvironmentBusy while somebody holds a standing environment, CannotRun,
-    JournalDamaged. A journal that cannot be written keeps nothing from being undone.
+    Raises BlockingIOError while the runner is alive, EnvironmentBusy while a persistent environment is leased, CannotRun or
+    JournalDamaged. An unwritable journal does not prevent the rollback.
     """
     record = _read(run_folder, by.known)
     if record.started is None:
@@ -129,20 +132,26 @@ async def undo_run(run_folder: Path, clock: Clock, by: Undoer) -> Undone:
 
 
 def held_for(folder: Path, by: Undoer) -> AbstractContextManager[None]:
-    """A standing environment's lease, where it is not held for us already; where there is no environment, none is made."""
+    """Return a context that holds a persistent environment's lease during recovery.
+
+    It does nothing if the caller already has the lease, or if the environment does not exist.
+    """
     if by.has_lease or not folder.is_dir():
         return contextlib.nullcontext()
     return leased(folder, holder="`recover`" if by.writer == "recover" else "the watchdog that is rolling back a finished run")
 
 
 def read_facts(run_folder: Path) -> Record:
-    """The journal without its samples. A torn last line is no damage: what it was to announce was never done."""
+    """Read a run's journal without its samples.
+
+    An incomplete last line does not count as damage, because the action that it would have announced never ran.
+    """
     entries, damage, data = read_journal(run_folder)
     return Record(entries=tuple(entries), damage=damage if data.count(b"\n") > len(entries) else ())
 
 
 def _read(run_folder: Path, known: Record | None) -> Record:
-    """The journal, or what is known of it where that is more."""
+    """Read a run's journal, or return the earlier copy ``known`` if that is longer or the journal is missing."""
     try:
         record = read_facts(run_folder)
     except JournalDamaged:
@@ -153,10 +162,10 @@ def _read(run_folder: Path, known: Record | None) -> Record:
 
 
 def _concerns(record: Record, run_folder: Path, folder: Path) -> bool:
-    """Whether a run may have left something of a standing environment: the environment says so, or else its record does.
+    """Return whether a run may have left faults in a persistent environment, according to its notes or the record.
 
-    Since a run that an environment of local processes does not hold, it was deployed anew. An attached mesh never is: nobody
-    but its record may know of the run any more.
+    A deployed environment that is not waiting for this run has been redeployed since. An attached system is never redeployed,
+    so the record may be the only trace of the run.
     """
     assert record.started is not None
     if holds(folder, run_folder, record.started.run):
@@ -165,7 +174,10 @@ def _concerns(record: Record, run_folder: Path, folder: Path) -> bool:
 
 
 def _to_be_undone(record: Record, run_folder: Path, folder: Path) -> bool:
-    """Asked once more while the environment is held."""
+    """Return whether a run still needs to be undone, now that the environment's lease is held.
+
+    If the run finished cleanly, the environment is marked as recovered.
+    """
     assert record.started is not None
     if record.started.deployed:
         return not settled(record)
@@ -178,9 +190,9 @@ def _to_be_undone(record: Record, run_folder: Path, folder: Path) -> bool:
 
 
 def holds(folder: Path, run_folder: Path, run: str) -> bool:
-    """Whether a run is the one that an environment is open or quarantined for.
+    """Return whether this run is the one that an environment is open or quarantined for.
 
-    It is known by its ULID, for its results may have been moved; by its folder where a note knows no ULID.
+    The run is matched by its ULID, because its results may have been moved, or by its directory if the note has no ULID.
     """
     notes = [note for note in (quarantined(folder), open_run(folder)) if note is not None]
     return any(
@@ -189,12 +201,13 @@ def holds(folder: Path, run_folder: Path, run: str) -> bool:
 
 
 def close_books(folder: Path) -> None:
-    """Nothing on this environment is to be undone any more: the next run may come."""
+    """Lift an environment's quarantine and clear its open run, so that the next run can start."""
     lift_quarantine(folder)
     forget_open_run(folder)
 
 
 def _take_over(run_folder: Path, clock: Clock, by: Undoer) -> tuple[Journal | None, tuple[str, ...]]:
+    """Take over a run's journal. Return it, or None and the error message if it cannot be written."""
     try:
         return Journal.take_over(run_folder, clock, writer=by.writer, reason=by.reason), ()
     except JournalUnwritable as error:
@@ -202,7 +215,7 @@ def _take_over(run_folder: Path, clock: Clock, by: Undoer) -> tuple[Journal | No
 
 
 def settled(record: Record) -> bool:
-    """Whether the record itself says that nothing is left to undo. One that cannot be read to its end says nothing."""
+    """Return whether a record shows that nothing is left to undo. A damaged record never does."""
     if record.started is None or record.damage:
         return False
     if record.started.deployed:
@@ -216,7 +229,10 @@ def settled(record: Record) -> bool:
 
 
 def touched_nothing(run_folder: Path) -> bool:
-    """Whether a dead runner came no further than the beginning of its record. Results that were deleted tell nothing."""
+    """Return whether a dead runner left nothing to undo, such as when it died before its first action.
+
+    Return false if its results were deleted, because then that is unknown.
+    """
     try:
         if not any(run_folder.iterdir()):
             return True
@@ -227,13 +243,15 @@ def touched_nothing(run_folder: Path) -> bool:
 
 
 def what_is_left(record: Record) -> tuple[str, ...]:
-    """Of a run that did not leave its members as before: how they differ, and what the levers said that were to undo it."""
+    """Describe how the members still differ from their state before a run, and why reverts failed."""
     verified = record.last(ev.EnvironmentVerified)
     different = verified[1].differences if verified is not None else ("the run ended without verifying the members",)
     return (*different, *dict.fromkeys(window.revert_failed for window in outstanding(record) if window.revert_failed))
 
 
 class _Recovery:
+    """One attempt to undo a dead runner's run, by reverting its faults or tearing down its environment."""
+
     def __init__(self, run_folder: Path, folder: Path, record: Record, journal: Journal | None, clock: Clock) -> None:
         self._run_folder = run_folder.absolute()
         self._folder = folder
@@ -242,21 +260,23 @@ class _Recovery:
         self._clock = clock
 
     def _note(self, event: ev.AnyEvent) -> None:
-        """Record if it can be recorded; undoing goes on in any case."""
+        """Append an event to the journal if possible. A failed write never stops the rollback."""
         if self._journal is not None:
             with contextlib.suppress(JournalUnwritable):
                 self._journal.append_from_reserve(event)
 
     def _hide(self, environment: StandingEnvironment) -> None:
+        """Redact the environment's secrets from all further journal events."""
         if self._journal is not None:
             self._journal.hide(hiding(environment.secrets.redactor))
 
     def _tell_leaks(self, environment: StandingEnvironment) -> None:
+        """Search the run's files for the environment's secrets, and record each leak."""
         for leaked in find_leaks(self._run_folder, environment.secrets.redactor):
             self._note(leaked)
 
     async def end_environment(self) -> Undone:
-        """Teardown is the undo of an environment that dies with its run."""
+        """Undo a run that deployed its own environment: collect the logs, and tear the environment down."""
         assert self._record.started is not None
         marker = self._record.started.run
         self._note(ev.TeardownIntended(marker=marker, deadline=self._clock.monotonic_ns() + UNDO_WITHIN_NS))
@@ -270,7 +290,7 @@ class _Recovery:
             left = await driver.sweep(description, marker=marker, data=data)
         else:
             self._hide(environment)
-            if self._journal is not None or self._record.crashed:  # finished results stay as they are
+            if self._journal is not None or self._record.crashed:  # do not change finished results
                 for logged in await driver.collect_logs(environment, self._run_folder / LOGS):
                     self._note(logged)
             left = await environment.teardown()
@@ -280,7 +300,10 @@ class _Recovery:
         return Undone(acted=True, left=left)
 
     async def undo_faults(self) -> Undone:
-        """Whoever is not as before the first fault is undone, then looked at. An untouched environment is left alone."""
+        """Restore the members of a persistent environment and verify them. Quarantine it if problems remain.
+
+        An environment that the run never touched is left alone.
+        """
         if not fault_windows(self._record) and settled(self._record):
             close_books(self._folder)
             return Undone(acted=False)
@@ -291,7 +314,7 @@ class _Recovery:
             )
         self._hide(environment)
         try:
-            acting = await environment.quiesce()  # what still acts would undo the undoing
+            acting = await environment.quiesce()  # an action that is still running would counteract the rollback
             restoring = Restoring(environment, environment.state.description, self._record, note=self._note, clock=self._clock)
             left = (*acting, *await restoring.restore())
             self._tell_leaks(environment)
@@ -302,6 +325,6 @@ class _Recovery:
             return Undone(acted=True)
         assert self._record.started is not None
         why = Quarantine(run=str(self._run_folder), id=self._record.started.run, differences=left)
-        with contextlib.suppress(OSError):  # on a full disk, the note that the run is open still keeps the next one out
+        with contextlib.suppress(OSError):  # on a full disk, the open-run note still blocks the next run
             quarantine(self._folder, why)
         return Undone(acted=True, left=left)

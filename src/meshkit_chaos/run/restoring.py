@@ -1,7 +1,7 @@
-"""Make the members of an environment that outlives its run what they were before it: for the watchdog and ``recover``.
+"""Restores the members of a persistent environment to their state before a run, for the watchdog and ``recover``.
 
-Takes an open environment and the run's record; gives what is still wrong, with the levers' last words. What a lever said is not
-believed: whoever is not as before is undone again, also where the record says that it was, and where no fault ever held it.
+A lever's report of success is not trusted. Any member that differs from its fingerprint is restored, even if the record shows a
+successful revert or no fault targeted it.
 """
 
 from __future__ import annotations
@@ -23,12 +23,15 @@ from meshkit_chaos.scenario.kinds.table import kind_of
 UNDO_WITHIN_NS: Final = 30 * 10**9
 _LOOK_EVERY_S: Final = 1.0
 _READY_SOON_NS: Final = 3 * 10**9
-"""The least that a member gets to be ready again; its environment may say more."""
+"""The minimum time that a member gets to become ready again. Its environment may allow more."""
 Note = Callable[[ev.AnyEvent], None]
 
 
 class Restoring:
-    """One try. ``description``: as the environment is registered now, which may have better levers than the record's."""
+    """One attempt to restore the members to their state before a run.
+
+    ``description`` is the environment as it is registered now, which may have better levers than the one in the record.
+    """
 
     def __init__(
         self, environment: Environment, description: EnvironmentDescription, record: Record, *, note: Note, clock: Clock
@@ -45,7 +48,10 @@ class Restoring:
         self._problems: dict[str, str] = {}
 
     async def restore(self) -> tuple[str, ...]:
-        """Undo, newest first; watch for as long as a lever may still act; compare. Empty when all is as it was."""
+        """Revert the faults, newest first, wait for late effects, and verify the members.
+
+        Return the remaining problems, including lever errors. The result is empty if everything is restored.
+        """
         self._note(ev.RollbackStarted(reason="the runner is gone"))
         doubtful = in_doubt(self._record)
         if isinstance(self._environment, RemembersDoubt):
@@ -65,20 +71,23 @@ class Restoring:
         return (*different, *self._problems.values()) if different else ()
 
     def _overlaps_older(self, window: FaultWindow) -> bool:
+        """Return whether an older outstanding fault shares a member with this one."""
         older = self._windows[self._windows.index(window) + 1 :]
         return any(one.outstanding and set(one.members) & set(window.members) for one in older)
 
     async def _wrong(self) -> dict[str, MemberState] | None:
-        """The members that are not as before, as they are; None where they cannot be seen."""
+        """Return the current states of the members that differ from the fingerprint, or None if observation fails."""
         after, _ = await compared(self._environment, self._before)
         return None if after is None else {name: after[name] for name in after if self._differs(name, after)}
 
     def _differs(self, member: str, after: Mapping[str, MemberState]) -> bool:
+        """Return whether a member differs from its fingerprint or, without a fingerprint, is not running."""
         if self._before is None:
             return bool(not_running({member: after[member]}))
         return member in self._before and bool(differences({member: self._before[member]}, {member: after[member]}))
 
     async def _revert(self, node: str, members: tuple[str, ...], calls: tuple[LeverCall, ...]) -> None:
+        """Run the undo calls of one injection, record the intent and the outcome, and remember any error."""
         within = undo_within(self._description)
         deadline = self._clock.monotonic_ns() + within
         self._note(ev.RevertIntended(node=node, members=members, calls=calls, deadline=deadline))
@@ -89,7 +98,10 @@ class Restoring:
         self._note(ev.RevertFailed(node=node, reason=problem) if problem else ev.RevertDone(node=node))
 
     async def _repair(self) -> None:
-        """Start and thaw whoever is down or frozen although no fault held it: it fell with the others, or somebody broke it."""
+        """Start or resume the members that are down or paused although no fault targeted them.
+
+        They may have failed along with the targets, or have been stopped from outside.
+        """
         levers = self._environment.capabilities().levers
         held = {member for window in self._windows for member in window.members}
         wrong = await self._wrong() if self._before is not None else None
@@ -99,7 +111,7 @@ class Restoring:
                 await self._revert(f"{name} (no active fault)", (name,), (call,))
 
     async def _heal(self) -> None:
-        """A member that runs and is never ready again took harm from its fault: it is ended, and started anew."""
+        """Kill and restart the targeted members that are running but do not become ready in time."""
         if not kind_of(self._description).restarts_unready or self._before is None:
             return
         touched = {member for window in self._windows for member in window.members if self._before[member].up}
@@ -112,16 +124,16 @@ class Restoring:
             await asyncio.sleep(_LOOK_EVERY_S)
 
     async def _ill(self, touched: Collection[str]) -> tuple[str, ...]:
-        """Who is up and not ready."""
+        """Return the given members that are up but not ready."""
         try:
             seen = await self._environment.observe()
             running = [name for name in touched if name in seen and not not_running({name: seen[name]})]
             return tuple(await not_ready(self._environment, self._description.ready_of, running))
-        except EnvironmentProblem:  # the verification tells of it
+        except EnvironmentProblem:  # the verification reports this
             return ()
 
     async def _outlast(self, doubtful: Collection[FaultWindow]) -> None:
-        """A lever that was given up may act late: what it does then is undone, too."""
+        """Watch the targets of unconfirmed injections, and revert again if an abandoned lever call acts late."""
         until = doubt_ends(self._record, doubtful, self._description, self._clock)
         while doubtful and self._clock.monotonic_ns() < until:
             await asyncio.sleep(_LOOK_EVERY_S)
@@ -131,7 +143,10 @@ class Restoring:
                     await self._revert(window.node, window.members, window.undo)
 
     async def _verify(self) -> tuple[str, ...]:
-        """A member that was thawed may need a moment until it is ready; nothing else is waited for."""
+        """Compare the members with their fingerprint, record the result, and return the differences.
+
+        Only readiness is waited for, because a resumed member may need a moment.
+        """
         touched = {member for window in self._windows for member in window.members}
         until = self._clock.monotonic_ns() + ready_soon(self._description)
         while True:
@@ -149,7 +164,7 @@ class Restoring:
 
 
 def in_doubt(record: Record) -> tuple[FaultWindow, ...]:
-    """Injections that were begun and never seen to bite: what they asked for may still come. Newest first."""
+    """Return the injections that were started but never seen to take effect, newest first. They may still act."""
     bit: dict[str, set[str]] = {}
     for _, event in record.of(ev.EffectObserved):
         if event.bit:
@@ -159,13 +174,17 @@ def in_doubt(record: Record) -> tuple[FaultWindow, ...]:
 
 
 def doubt_ends(record: Record, doubtful: Collection[FaultWindow], description: EnvironmentDescription, clock: Clock) -> int:
-    """Until when their levers may act, on this clock. What failed on record may have done so long ago, by the wall clock."""
+    """Return the monotonic time until which the levers of unconfirmed injections may still act.
+
+    A recorded failure may be long past, so its age is measured with the wall clock.
+    """
     lag = kind_of(description).acts_late_by(description).ns
     if not lag or record.started is None:
         return 0
     began = record.started.wall_ns - record.entries[0].t
 
     def given_up() -> Iterator[int]:
+        """Yield the wall-clock time at which each unconfirmed injection failed, or the current time if unknown."""
         nodes = {window.node for window in doubtful}
         failed = {event.node: entry.t + began for entry, event in record.of(ev.FaultFailed)}
         for node in nodes:
@@ -176,12 +195,12 @@ def doubt_ends(record: Record, doubtful: Collection[FaultWindow], description: E
 
 
 def ready_soon(description: EnvironmentDescription) -> int:
-    """How long a member that is up may take to be ready: one that was cut off has to find its mesh first."""
+    """Return how long a running member may take to become ready. One that was isolated must first rejoin its peers."""
     return max(_READY_SOON_NS, description.longest_ready.ns)
 
 
 def undo_within(description: EnvironmentDescription) -> int:
-    """Commands may take as long as they are allowed to, each; members are undone side by side."""
+    """Return the time limit for one revert. Each command gets its full timeout, and members are reverted in parallel."""
     if not kind_of(description).remote:
         return UNDO_WITHIN_NS + description.longest_lever.ns
     return UNDO_WITHIN_NS + description.lever_timeout.ns * 3 + description.slowest_act.ns

@@ -1,7 +1,7 @@
-"""Execute each run in a process of its own.
+"""Executes each run in a child process.
 
-The watchdog kills a run that hangs before it undoes the faults, so that the run can never act again. The command that started
-the run survives that: it waits for the undo, and can then start the next run. It also prints the progress, from the journal, so
+The watchdog kills a hung run before it reverts the faults, so that the run can never act again. The command that started the
+run survives that: it waits for the rollback, and can then start the next run. It also prints the progress, from the journal, so
 a blocked terminal does not stall a run.
 """
 
@@ -40,9 +40,10 @@ def run_in_process(
     on_second_signal: Callable[[], None] = lambda: None,
     meanwhile: Callable[[], None] = lambda: None,
 ) -> None:
-    """Do ``work``, which writes the journal in ``folder``, and raise what it raises.
+    """Call ``work`` in a child process, pass its journal in ``folder`` to ``readers``, and re-raise its exception.
 
-    If its process is killed, return once the watchdog has tried to undo the run. ``meanwhile`` is work for this process.
+    Signals are forwarded to the child. If the child is killed, return once the watchdog has tried to roll back the run.
+    ``meanwhile`` is called in this process while the child runs.
     """
     heard: list[signal.Signals] = []
     follower = _Follower(folder, readers)
@@ -80,6 +81,7 @@ def run_in_process(
 
 
 def _fork() -> int:
+    """Flush the output and fork a child that dies with this process. Return the child's pid, or 0 in the child."""
     for stream in (sys.stdout, sys.stderr):
         with contextlib.suppress(OSError, ValueError):
             stream.flush()
@@ -93,6 +95,7 @@ def _fork() -> int:
 
 
 def _work_and_exit(work: Callable[[], None], raised: int, unblock: Callable[[], None]) -> NoReturn:
+    """Call ``work`` in the forked child, write any exception to ``error_fd`` as a pickle, and exit."""
     try:
         gc.freeze()  # a full collection would stall the probes, and would finalise the parent's garbage
         signals.remember_quietly()
@@ -107,6 +110,7 @@ def _work_and_exit(work: Callable[[], None], raised: int, unblock: Callable[[], 
 
 
 def _pickled(error: BaseException) -> bytes:
+    """Pickle an exception with its traceback as a note, or a RuntimeError instead if it cannot be rebuilt."""
     where = "".join(traceback.format_exception(error))
     try:
         error.add_note(f"In the process of the run:\n{where}")
@@ -117,7 +121,7 @@ def _pickled(error: BaseException) -> bytes:
 
 
 class _Follower:
-    """Passes the journal's entries to readers. A reader whose pipe or terminal is gone gets no more of them."""
+    """Passes the entries of another process's journal to readers. A reader with a closed pipe or terminal is dropped."""
 
     def __init__(self, folder: Path, readers: Sequence[Reader]) -> None:
         self.tail = JournalTail(folder)
@@ -126,17 +130,19 @@ class _Follower:
         self._taken_over = self._undone = False
 
     def until_exit(self, process: int) -> None:
+        """Pass new journal entries to the readers until the process exits."""
         while not self._exited(process, _READ_EVERY_S):
             pass
 
     def until_undone(self) -> None:
-        """Wait for the watchdog's first attempt. After one that fails, it stays and tries again."""
+        """Follow the journal until the watchdog's first rollback attempt ends. If it fails, the watchdog retries alone."""
         while self._watchdog is not None and not self._exited(self._watchdog, _READ_EVERY_S):
             if self._undone or self.tail.finished:
                 self._exited(self._watchdog, _WATCHDOG_EXITS_WITHIN_S)
                 return
 
     def _exited(self, process: int, within_s: float) -> bool:
+        """Wait up to ``within_s`` for a process to exit, pass on new journal entries, and return whether it exited."""
         poll = select.poll()
         poll.register(process, select.POLLIN)
         exited = bool(poll.poll(within_s * 1000))
@@ -150,6 +156,7 @@ class _Follower:
         return exited
 
     def _note(self, event: ev.AnyEvent | ev.Unknown) -> None:
+        """Update the watchdog's process handle and rollback progress from a journal event."""
         match event:
             case ev.WatchdogStarted():
                 with contextlib.suppress(OSError):

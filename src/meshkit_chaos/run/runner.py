@@ -1,4 +1,4 @@
-"""One run from its first event to its last: journal, watchdog, signals, engine. The only place where they meet."""
+"""Executes one run from its first event to its last, by wiring together journal, watchdog, signals and engine."""
 
 from __future__ import annotations
 
@@ -29,12 +29,12 @@ from meshkit_chaos.run.watchdog import NOTHING_MORE, Then, Watchdog
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Order:
-    """What is to be run, where, and for whom.
+    """Everything that is needed to execute one run: its plan, environment, output directory and metadata.
 
-    ``run``: the run's ULID, also the marker of an environment that it deploys. ``environment_folder``: as in ``RunStarted``.
-    ``redactor``: hides the environment's secrets from the record. ``leases``: descriptors that the watchdog must hold too.
-    ``then``: what it does when it has undone the run alone.
-    ``watched``: False only where nothing outside this process is touched.
+    ``run``: the run's ULID, which also marks an environment that it deploys. ``environment_folder``: as in ``RunStarted``.
+    ``redactor``: removes the environment's secrets from the record. ``leases``: file descriptors that the watchdog must hold
+    too. ``follow_up``: the command that the watchdog runs after it has rolled back the run. ``watched``: whether to start a
+    watchdog; false only if nothing outside this process is touched.
     """
 
     run: str
@@ -58,7 +58,10 @@ class Order:
 
 
 async def run_once(order: Order, clock: Clock) -> ev.Outcome:
-    """Raises JournalUnwritable if the record cannot even be begun."""
+    """Execute one run with its journal, watchdog and signal handling, and return its outcome.
+
+    Raises JournalUnwritable if the journal cannot be created.
+    """
     journal = Journal.create(order.folder, clock)
     journal.hide(hiding(order.redactor))
     for reader in order.readers:
@@ -80,7 +83,7 @@ async def run_once(order: Order, clock: Clock) -> ev.Outcome:
         if order.watched:
             try:
                 watchdog = Watchdog.start(order.folder, keep=order.leases, then=order.then)
-            except CannotRun as error:  # nothing was touched yet: the record says why, and has its end
+            except CannotRun as error:  # nothing was touched yet, so record the reason and finish
                 journal.append(ev.AbortDecided(reason=error.message))
                 journal.append(ev.RunFinished(outcome="aborted"), sync=True)
                 return "aborted"
@@ -94,10 +97,11 @@ async def run_once(order: Order, clock: Clock) -> ev.Outcome:
 
 
 def _while_it_can(reader: Reader) -> Reader:
-    """A reader whose pipe was closed or whose terminal is gone is told nothing more: no run depends on being looked at."""
+    """Wrap a journal reader so that it is skipped once its pipe or terminal is gone, instead of failing the run."""
     able = True
 
     def read(entry: ev.Entry) -> None:
+        """Pass an entry to the reader, unless it has raised OSError before."""
         nonlocal able
         if able:
             try:
@@ -132,6 +136,7 @@ def _started(order: Order, clock: Clock) -> ev.RunStarted:
 
 @contextlib.contextmanager
 def _watched(engine: Engine, watchdog: Watchdog | None) -> Iterator[None]:
+    """Send heartbeats to the watchdog during the block, and report its death to the engine."""
     if watchdog is None:
         yield
         return
@@ -147,14 +152,15 @@ def _watched(engine: Engine, watchdog: Watchdog | None) -> Iterator[None]:
 
 @contextlib.contextmanager
 def _signals(engine: Engine) -> Iterator[None]:
-    """The first signal aborts and rolls back. Further signals do not interrupt the rollback.
+    """Abort and roll back the run on the first signal. Further signals do not interrupt the rollback.
 
-    One that comes behind the end of the run's journal has nothing to roll back, and is for whoever minds them between runs.
+    A signal that arrives after the journal's final entry has nothing to roll back, and is raised again for the outer handler.
     """
     seen: list[signal.Signals] = []
     late: list[signal.Signals] = []
 
     def received(number: signal.Signals) -> None:
+        """Report the first signal to the engine, or keep the signal for later if the run has finished."""
         if engine.over:
             late.append(number)
         elif not seen:

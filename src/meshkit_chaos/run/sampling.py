@@ -1,7 +1,6 @@
-"""Sampling while a run goes on: the sampler, what is seen of its rounds, and the samples on their way into the record.
+"""Background sampling during a run: it runs the sampler, feeds the live indicators, and writes sample blocks.
 
-Takes what makes a sampler and a sight of it; gives the sight; writes blocks and the events that name them. Refuses nothing: a
-block that cannot be written is told to whoever minds the record, and anything else that breaks ends the run.
+A block that cannot be written is reported to the owner of the journal. Any other error ends the run.
 """
 
 from __future__ import annotations
@@ -20,29 +19,52 @@ from meshkit_chaos.run.live_indicators import Sight
 
 FLUSH_EVERY_S: Final = 1.0
 FLUSH_IN_VIRTUAL_TIME_S: Final = 60.0
-"""A virtual second passes faster than a file is synced, and nobody follows such a run."""
+"""The flush interval in virtual time.
+
+A virtual second passes faster than a file is synced, and no reader follows such a run.
+"""
 _LAST_ROUNDS_S: Final = 2.0
 
 
 class Sampling(Protocol):
-    """What a run needs of a sampler: it runs until stopped, and tells of rounds, of its sources, and of their troubles."""
+    """The interface that a run needs from a sampler: it samples until stopped, and reports rounds and source problems."""
 
     @property
-    def recorder(self) -> Recorder: ...
-    def follow(self, listener: Callable[[Round], None]) -> None: ...
-    def tell(self, listener: Callable[[ev.AnyEvent], object]) -> None: ...
-    def trouble(self, source: str) -> str: ...
-    def hasten(self, source: str, *, wanted: bool) -> None: ...
-    async def run(self) -> None: ...
-    def stop(self) -> None: ...
+    def recorder(self) -> Recorder:
+        """The store of everything sampled so far."""
+        ...
+
+    def follow(self, listener: Callable[[Round], None]) -> None:
+        """Call ``listener`` with every further round."""
+        ...
+
+    def tell(self, listener: Callable[[ev.AnyEvent], object]) -> None:
+        """Call ``listener`` with the journal events in which sources describe themselves or their problems."""
+        ...
+
+    def trouble(self, source: str) -> str:
+        """Return why a source currently delivers no rounds, or an empty string."""
+        ...
+
+    def hasten(self, source: str, *, wanted: bool) -> None:
+        """Switch faster sampling of a source on or off."""
+        ...
+
+    async def run(self) -> None:
+        """Take samples until ``stop`` is called."""
+        ...
+
+    def stop(self) -> None:
+        """Stop taking samples."""
+        ...
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SampleOutlet:
-    """Where measuring puts what comes of it.
+    """The callbacks that receive the output and the errors of sample collection.
 
-    ``record`` appends an event; ``keep`` writes a block and gives its name, or raises JournalUnwritable, of which ``lose`` is
-    told; ``broke`` hears of whatever breaks in the background.
+    ``record`` appends an event. ``write_block`` stores a block and returns its name, or raises JournalUnwritable, which is
+    passed to ``on_unwritable``. ``on_error`` receives any exception from a background task.
     """
 
     record: Callable[[ev.AnyEvent], object]
@@ -52,7 +74,7 @@ class SampleOutlet:
 
 
 class Measuring:
-    """Of one run, from ``start`` to ``stop``. Before and after, nothing is in the background."""
+    """Runs the sampler of one run in the background from ``start`` to ``stop``, and flushes samples to the journal."""
 
     def __init__(
         self,
@@ -73,26 +95,28 @@ class Measuring:
 
     @property
     def sight(self) -> Sight:
-        """What was seen so far. Only where it was started: the machine asks for nothing to be seen before."""
+        """The live view of the indicators. It is available only after ``start``."""
         assert self._sight is not None
         return self._sight
 
     @property
     def started(self) -> bool:
+        """Whether sampling has been started."""
         return self._sight is not None
 
     def start(self, *also: Callable[[], Coroutine[Any, Any, None]]) -> None:
-        """Begin to sample, to flush, and to do whatever else goes on in the background for as long."""
+        """Start sampling, periodic flushing and the extra background tasks. All of them run until ``stop``."""
         self._sampler = sampler = self._make_sampler()
         self._sight = self._make_sight(sampler)
         sampler.tell(self._outlet.record)
         sampler.follow(self._sight.on_round)
-        for work in (sampler.run, self._flush_often, *also):  # the sampler first: it is waited for
+        for work in (sampler.run, self._flush_often, *also):  # the sampler is first, because `stop` waits for it
             task = asyncio.create_task(work())
             task.add_done_callback(self._ended)
             self._background.append(task)
 
     def _ended(self, task: asyncio.Task[None]) -> None:
+        """Report the exception of a finished background task, if it raised one."""
         if not task.cancelled() and (error := task.exception()) is not None:
             self._outlet.broke(error)
 
@@ -109,6 +133,7 @@ class Measuring:
             await asyncio.shield(self._writing)
 
     async def _write(self, block: Block, *, after: asyncio.Task[None] | None) -> None:
+        """Write a sample block once the task ``after`` has finished, and record it in the journal."""
         if after is not None and not after.done():
             await asyncio.wait([after])
         data = encode_block(block)
@@ -121,11 +146,11 @@ class Measuring:
         self._outlet.record(ev.SamplesFlushed(block=name, bytes=len(data), rounds=len(block.rounds), samples=samples))
 
     async def stop(self) -> None:
-        """Let open rounds come to their end (a slow answer is evidence too), but no longer than the slowest may take."""
+        """Stop sampling and flush. Open rounds get a short time to finish, because a slow answer is evidence too."""
         background, self._background = self._background, []
         if self._sampler is not None:
             self._sampler.stop()
-        if background:  # empty for whoever stops second
+        if background:  # empty on a second call
             await asyncio.wait(background[:1], timeout=_LAST_ROUNDS_S)
         for task in background:
             task.cancel()

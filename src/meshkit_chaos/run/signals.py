@@ -1,6 +1,6 @@
-"""Signals while runs go on, between them, and until their documents are written: none is lost, and none cuts a result short.
+"""Signal handling during runs, between runs and while results are written, so that no signal or result is lost.
 
-A run takes the first one as its end and rolls back. ``Minded`` takes those that come when no run is there to hear them.
+A run aborts and rolls back on the first signal. ``SignalLatch`` catches the signals that arrive while no run is active.
 """
 
 from __future__ import annotations
@@ -18,29 +18,33 @@ NUMBERS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 
 class Minded:
-    """``heard``: the name of the first signal that no run heard; empty where there was none."""
+    """A signal handler that remembers the first signal that arrives outside a run, instead of exiting.
+
+    ``heard`` is the name of that signal, or empty.
+    """
 
     def __init__(self) -> None:
         self.heard = ""
         self.quiet = False
 
     def stopped(self) -> str:
-        """Why no further run may begin; empty where one may."""
+        """Return why no further run may start, or an empty string if no signal has arrived."""
         return f"{self.heard} received" if self.heard else ""
 
     def __call__(self, number: int, frame: FrameType | None) -> None:
+        """Remember the first signal and, unless quiet, print that no new run will start."""
         del frame
         self.heard = self.heard or signal.Signals(number).name
         if self.quiet:
             return
         text = f"{signal.Signals(number).name} received: no new run will start, and the results so far are being saved; "
-        with contextlib.suppress(OSError):  # not through a stream: the signal may have come in the middle of a write to it
+        with contextlib.suppress(OSError):  # bypass the stream, because the signal may have interrupted a write to it
             os.write(2, f"{text}to force an exit: kill -9 {os.getpid()}\n".encode())
 
 
 @contextlib.contextmanager
 def minded(*, quiet: bool = False) -> Iterator[Minded]:
-    """Hear signals from here on. Only a process's main thread can; in any other one they stay whose they were."""
+    """Catch stop signals in a ``SignalLatch`` during the block. Outside the main thread, handlers stay unchanged."""
     mine = Minded()
     mine.quiet = quiet
     with _handled(mine):
@@ -48,7 +52,7 @@ def minded(*, quiet: bool = False) -> Iterator[Minded]:
 
 
 def remember_quietly() -> None:
-    """In the process of a run, keep signals for the run. Its parent gets them too, and reports them."""
+    """In a run's child process, remember signals without printing. The parent gets them too, and reports them."""
     before = signal.getsignal(signal.SIGTERM)
     mine = Minded()
     mine.heard, mine.quiet = before.heard if isinstance(before, Minded) else "", True
@@ -58,10 +62,11 @@ def remember_quietly() -> None:
 
 @contextlib.contextmanager
 def blocked() -> Iterator[Callable[[], None]]:
-    """Hold signals back until the function that this yields is called, or the block ends."""
+    """Block stop signals until the yielded function is called or the block ends."""
     before = signal.pthread_sigmask(signal.SIG_BLOCK, NUMBERS)
 
     def unblock() -> None:
+        """Restore the previous signal mask."""
         signal.pthread_sigmask(signal.SIG_SETMASK, before)
 
     try:
@@ -71,22 +76,26 @@ def blocked() -> Iterator[Callable[[], None]]:
 
 
 def handled_by(received: Callable[[signal.Signals], None]) -> contextlib.AbstractContextManager[None]:
+    """Return a context in which stop signals are passed to ``callback``."""
     return _handled(lambda number, _: received(signal.Signals(number)))
 
 
 @contextlib.contextmanager
 def told_in_loop(received: Callable[[signal.Signals], None]) -> Iterator[None]:
-    """Tell of signals in the running loop, the one that came just before it too. What it did not get to goes back to whoever
-    heard signals before.
+    """Pass stop signals to ``callback`` in the running event loop, including one that was latched just before.
+
+    Signals that the loop did not deliver are raised again for the previous handler.
     """
     loop = asyncio.get_running_loop()
     arrived: list[signal.Signals] = []
 
     def tell() -> None:
+        """Pass the queued signals to the callback."""
         while arrived:
             received(arrived.pop(0))
 
     def handle(number: int, frame: FrameType | None) -> None:
+        """Queue a signal, and schedule its delivery in the event loop."""
         del frame
         arrived.append(signal.Signals(number))
         loop.call_soon_threadsafe(tell)
@@ -102,6 +111,7 @@ def told_in_loop(received: Callable[[signal.Signals], None]) -> Iterator[None]:
 
 @contextlib.contextmanager
 def _handled(handler: Callable[[int, FrameType | None], None]) -> Iterator[None]:
+    """Install a handler for the stop signals during the block. Outside the main thread, do nothing."""
     if threading.current_thread() is not threading.main_thread():
         yield
         return

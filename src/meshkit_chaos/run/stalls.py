@@ -1,4 +1,4 @@
-"""Notice when the runner itself does not run for a while, such as on a machine that is short of CPU."""
+"""Detects when the runner process itself is stalled, such as on a machine that is short of CPU."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ _STALLED_AFTER_NS: Final = UNRECORDED_STALL_NS - STALL_CHECK_NS
 
 
 class Stalls:
-    """``total``: for how long the runner has been stalled so far, in ns."""
+    """Detects stalls of the runner's event loop. ``total`` is the stalled time so far, in ns."""
 
     def __init__(self, clock: Clock) -> None:
         self.total = 0
         self._clock = clock
 
     async def watch(self, note: Callable[[RunnerStalled], object]) -> None:
-        """Record each stall as soon as it is over."""
+        """Check for stalls of the event loop until cancelled, and report each one as soon as it ends."""
         while True:
             due = self._clock.monotonic_ns() + STALL_CHECK_NS
             await asyncio.sleep(STALL_CHECK_NS / 1e9)

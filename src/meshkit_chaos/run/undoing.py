@@ -1,6 +1,6 @@
-"""Undo what was done to members, and look whether they are as before: the same for engine, watchdog and ``recover``.
+"""Runs undo calls and compares members with their fingerprint, for the engine, the watchdog and ``recover``.
 
-Takes an environment, typed lever calls and a fingerprint; gives what is wrong in words, also a lever's last. Raises nothing.
+Problems, including lever errors, are returned as messages and not raised.
 """
 
 from __future__ import annotations
@@ -18,25 +18,25 @@ from meshkit_chaos.scenario.environment import EnvironmentDescription, Ready
 from meshkit_chaos.slo import Duration
 
 ReadyOf = Callable[[str], Ready | None]
-"""When somebody is ready, by name; None where nothing says it."""
+"""A function that returns the readiness condition of a member or dependency by name, or None if it has none."""
 Pull = Callable[[LeverCall], Awaitable[None]]
 ANY: Final = "any"
-"""A digest that every other one equals."""
+"""A wildcard digest that matches every other digest."""
 ANOTHER_BUILD: Final = ("runs another binary", "was started with other arguments")
-"""How a member differs that may serve as well as before."""
+"""The messages for a member that has changed, but may work as well as before."""
 LATE: Final = "it did not finish in time"
 _READY_TIMEOUT: Final = Duration(2 * 10**9)
 _NEVER_S: Final = 300.0
-"""An environment promises to be bounded in time. Of one that is not, a run with nothing in force would have no deadline."""
+"""A safety limit for an environment that never responds. A run without active faults has no other deadline."""
 
 
 async def undo(
     environment: Environment, calls: tuple[LeverCall, ...], within_ns: int, *, before: str = "", by: Pull | None = None
 ) -> str:
-    """Pull undo levers, members side by side; what went wrong in words, empty when nothing did.
+    """Run undo lever calls, in parallel across members. Return the errors, or an empty string on success.
 
-    ``before``: what an earlier try said. It is told again where this one had no time to find out anything.
-    ``by``: pulls a lever in place of the environment.
+    ``last_error`` comes from an earlier attempt, and is repeated if this one times out without details. ``pull`` runs each call
+    in place of the environment.
     """
     by_member: dict[str, list[LeverCall]] = {}
     for call in calls:
@@ -53,19 +53,22 @@ async def undo(
 
 
 async def _pulled(pull: Pull, calls: list[LeverCall]) -> str:
-    """What went wrong. Whoever is cut short while waiting leaves on the cancellation, as a note, what it was waiting for."""
+    """Run one member's lever calls in order, and return the first error or an empty string.
+
+    A lever that is cancelled while waiting adds what it was waiting for as a note to the exception, which is included.
+    """
     try:
         for call in calls:
             await pull(call)
     except asyncio.CancelledError as error:
         return ": ".join((LATE, *getattr(error, "__notes__", ())))
-    except Exception as error:  # noqa: BLE001  # whatever broke, the other members must still be undone
+    except Exception as error:  # noqa: BLE001  # whatever failed, the other members must still be reverted
         return str(error) or type(error).__name__
     return ""
 
 
 def differences(before: dict[str, MemberState], after: dict[str, MemberState]) -> tuple[str, ...]:
-    """Where two fingerprints differ, in words. Identities (pids) are not compared: a restarted member is as good as before."""
+    """Describe how two fingerprints differ. Process identities are ignored, so a restart is no difference."""
     out = [f"{name} is missing" for name in before if name not in after]
     out += [f"{name} was not there before" for name in after if name not in before]
     for name in before.keys() & after.keys():
@@ -92,12 +95,12 @@ def differences(before: dict[str, MemberState], after: dict[str, MemberState]) -
 
 
 def deployed_anew(before: Mapping[str, MemberState]) -> dict[str, MemberState]:
-    """The same fingerprint for a mesh that somebody deployed meanwhile: what its members run is theirs to say."""
+    """Return a fingerprint that accepts any binary and configuration, for a system that was redeployed from outside."""
     return {name: structs.replace(state, binary_digest=ANY, configuration_digest=ANY) for name, state in before.items()}
 
 
 def changed(before: Mapping[str, MemberState], after: Mapping[str, MemberState], *, among: Collection[str]) -> frozenset[str]:
-    """Those members that are not as they were."""
+    """Return the members in ``among`` whose state differs between two fingerprints."""
     both = before.keys() & after.keys() & set(among)
     return frozenset(name for name in both if differences({name: before[name]}, {name: after[name]}))
 
@@ -109,9 +112,10 @@ async def compared(
     ready: ReadyOf | None = None,
     touched: Collection[str] = (),
 ) -> tuple[dict[str, MemberState] | None, tuple[str, ...]]:
-    """The environment now, and how it differs from before; that it cannot be seen, or never answers, is a difference too.
+    """Observe the members, and return their states and how they differ from ``before``.
 
-    ``touched``: those that a fault held. They must be ``ready`` again, not only up.
+    If the observation fails or times out, the states are None and the failure counts as a difference. The ``touched`` members
+    had a fault, and must also pass their ``ready`` check.
     """
     try:
         async with asyncio.timeout(_NEVER_S):
@@ -130,7 +134,7 @@ async def compared(
 
 
 async def not_ready(environment: Environment, ready: ReadyOf, names: Iterable[str]) -> dict[str, str]:
-    """Those whose check does not hold, and that in words."""
+    """Run the readiness checks of the named members, and return a message for each one that fails."""
     checks = {name: when.check for name in names if (when := ready(name)) is not None}
     results = await asyncio.gather(*(environment.check(name, check, _READY_TIMEOUT) for name, check in checks.items()))
     return {
@@ -141,14 +145,14 @@ async def not_ready(environment: Environment, ready: ReadyOf, names: Iterable[st
 
 
 def not_running(seen: Mapping[str, MemberState]) -> tuple[str, ...]:
-    """All that can be said of members where no fingerprint tells what they were before."""
+    """Return a message for each member that is down or paused. This needs no fingerprint."""
     return tuple(
         f"{name} is {'paused' if state.paused else 'down'}" for name, state in seen.items() if state.paused or not state.up
     )
 
 
 async def not_serving(environment: Environment, description: EnvironmentDescription) -> tuple[str, ...]:
-    """What is wrong with members, and what they need, that are only asked to be up, thawed and ready."""
+    """Return a message for each member or dependency that is down, paused or not ready."""
     if wrong := not_running(await environment.observe()):
         return wrong
     names = (*environment.capabilities().members, *description.services)

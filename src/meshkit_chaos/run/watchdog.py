@@ -1,4 +1,4 @@
-"""The runner's end of the watchdog: start it, show it signs of life, notice its death, let it go."""
+"""The runner's side of the watchdog: starts the process, sends it heartbeats, and detects its death."""
 
 from __future__ import annotations
 
@@ -22,20 +22,20 @@ _END_WITHIN_S: Final = 5.0
 _SIGN_EVERY_S: Final = 1.0
 LOG: Final = "watchdog.log"
 COMMAND_PROCESS: Final = "MESHKIT_CHAOS_COMMAND_PROCESS"
-"""A variable of the watchdog: ``PID@START`` of the command that started the run."""
+"""The watchdog's environment variable that identifies the command that started the run, as ``PID@START``."""
 _COMMAND: Final = (sys.executable, "-P", "-m", "meshkit_chaos.run.watchdog_main")
-"""``-P``: a folder that the user happens to stand in must not shadow a module."""
+"""The watchdog's command line. ``-P`` keeps the current directory from shadowing a module."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Then:
-    """The command that a watchdog runs once it has undone everything, with more in its process environment than ours."""
+    """A command that the watchdog runs after a complete rollback, with extra environment variables."""
 
     words: tuple[str, ...] = ()
     env: Mapping[str, str] = field(default_factory=dict)
 
     def unless_this_process_lives(self) -> Then:
-        """The same command, to be run only if this process has died too."""
+        """Return the same command, to be run only if this process has died too."""
         me = stat_of(os.getpid())
         assert me is not None
         return Then(words=self.words, env={**self.env, COMMAND_PROCESS: f"{os.getpid()}@{me[1]}"})
@@ -45,7 +45,7 @@ NOTHING_MORE: Final = Then()
 
 
 class Watchdog:
-    """A started watchdog. It must be ready before the first intent."""
+    """A handle to a running watchdog process, which must be ready before the run writes its first intent."""
 
     def __init__(self, process: subprocess.Popen[bytes], log: Path) -> None:
         self._process = process
@@ -64,9 +64,9 @@ class Watchdog:
         keep: tuple[int, ...] = (),
         then: Then = NOTHING_MORE,
     ) -> Watchdog:
-        """Start it and wait until it watches. Raises CannotRun.
+        """Start the watchdog process and wait until it is ready. Raises CannotRun.
 
-        ``keep``: descriptors (leases) it holds as long as it lives.
+        ``keep`` lists file descriptors (leases) that it holds for as long as it lives.
         """
         me = stat_of(os.getpid())
         assert me is not None
@@ -98,39 +98,43 @@ class Watchdog:
         return self._process.pid
 
     def show_life(self, loop: asyncio.AbstractEventLoop) -> None:
-        """Give a sign of life now, and again and again for as long as the loop turns and nobody says ``leave``.
+        """Send a heartbeat to the watchdog now, and periodically from the event loop until ``detach`` is called.
 
-        The command that started the run renews its lease, so there is no sign while that command is stopped.
+        The command that started the run renews its lease, so no heartbeat is sent while that command is stopped.
         """
         command = stat_of(os.getppid())
-        with contextlib.suppress(OSError):  # that it died is told elsewhere; that the pipe is full, it has had enough of them
+        with contextlib.suppress(OSError):  # its death is reported elsewhere, and a full pipe holds enough heartbeats
             self._signs.write(b"" if command is not None and command[0] == "T" else b".")
         self._next_sign = loop.call_later(_SIGN_EVERY_S, self.show_life, loop)
 
     def on_death(self, loop: asyncio.AbstractEventLoop, tell: Callable[[], None]) -> None:
-        """Call ``tell`` once if it dies before ``finish``."""
+        """Call ``callback`` once if the watchdog dies before ``detach``."""
 
         def died() -> None:
+            """Stop watching the watchdog's process, and call the callback."""
             loop.remove_reader(self._descriptor)
             tell()
 
         loop.add_reader(self._descriptor, died)
 
     def leave(self, loop: asyncio.AbstractEventLoop) -> None:
-        """The loop is about to end: its death is of no interest any more, and no sign of life is to be missed."""
+        """Stop sending heartbeats and watching for the watchdog's death, before the event loop ends."""
         loop.remove_reader(self._descriptor)
         if self._next_sign is not None:
             self._next_sign.cancel()
         self._signs.close()
 
     def finish(self) -> None:
-        """Wait until it has read the journal's end and gone. Without that end, it stays for as long as this process does."""
+        """Wait briefly for the watchdog to read the journal's final entry and exit, and delete its log if that is empty.
+
+        Without a final entry, the watchdog stays for as long as this process does.
+        """
         os.close(self._descriptor)
         self._signs.close()
         try:
             self._process.wait(timeout=_END_WITHIN_S)
         except subprocess.TimeoutExpired:
-            self._process.returncode = 0  # it stays on purpose: it has something left to undo when we are gone
+            self._process.returncode = 0  # it stays on purpose, to undo what is left after we exit
             return
         with contextlib.suppress(OSError):
             if self._log.stat().st_size == 0:

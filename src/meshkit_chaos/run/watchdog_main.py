@@ -1,8 +1,8 @@
-"""The watchdog process: waits beside the runner and undoes when it dies or hangs. Started by the runner, never by people.
+"""The watchdog process, which rolls back a run if its runner dies or hangs. Only the runner starts it.
 
-It has its own session and ignores SIGINT, SIGTERM and SIGHUP: it ends by itself, once nothing of its run is left to be undone.
-It reads the journal for deadlines; one that passes means that the runner hangs, and it is killed before anything is undone. So
-it is when it shows no sign of life for a long while: between faults no deadline may be near.
+It has its own session, ignores SIGINT, SIGTERM and SIGHUP, and exits once nothing of its run is left to undo. It reads
+deadlines from the journal. If one passes, the runner is considered hung, and is killed before the rollback. The same happens
+after a long time without heartbeats, because there may be no deadline between faults.
 """
 
 from __future__ import annotations
@@ -32,11 +32,15 @@ _LONGEST_LOOK_NS: Final = 2 * _LOOK_EVERY_MS * 10**6
 _SILENT_NS: Final = 30 * 10**9
 _SIGNS: Final = 4096
 _GIVE_UP_NS: Final = 2 * 10**9
-"""A living runner stops undoing at the deadline itself and records that it failed; so long it may take to do so."""
+"""The time that a live runner gets after a deadline to stop undoing and record the failure."""
 
 
 def main() -> int:
-    """``watchdog_main RUN_FOLDER RUNNER_PID RUNNER_START [LEASE …] -- [COMMAND …]``; prints ``ready`` once it watches."""
+    """Watch the runner, roll back its run if necessary, and return the exit code.
+
+    Usage: ``watchdog_main RUN_FOLDER RUNNER_PID RUNNER_START [LEASE …] -- [COMMAND …]``. It prints ``ready`` once it is
+    watching.
+    """
     folder, pid, started = Path(sys.argv[1]), int(sys.argv[2]), int(sys.argv[3])
     end = sys.argv.index("--")
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
@@ -46,13 +50,13 @@ def main() -> int:
     tail = _Tail(folder)
     tail.deadline()
     cleaner = Cleaner(folder, tail.record, clock, leases=tuple(map(int, sys.argv[4:end])))
-    with contextlib.suppress(BrokenPipeError):  # the runner died while we began: all the more there is to be done
+    with contextlib.suppress(BrokenPipeError):  # the runner died during our start-up, so the rollback is still needed
         os.write(sys.stdout.fileno(), b"ready\n")
     reason = _watch(tail, runner, clock, SignsOfLife(sys.stdin.fileno(), pid))
     if reason is None and not cleaner.left_by(tail.record):
         return 0
     if tail.record.started is None:
-        return 3  # nothing was begun that could be undone
+        return 3  # the run never started, so nothing can be undone
     if not asyncio.run(cleaner.clean(tail.record, reason)):
         return 3
     if sys.argv[end + 1 :] and not _command_goes_on():
@@ -61,13 +65,14 @@ def main() -> int:
 
 
 def _command_goes_on() -> bool:
-    """Whether the command that started the run is alive. It then gives its lease back by itself, after its last run."""
+    """Return whether the command that started the run is alive. If so, it releases its lease after its last run."""
     pid, _, started = os.environ.get(COMMAND_PROCESS, "0@0").partition("@")
     stat = stat_of(int(pid))
     return stat is not None and stat[0] not in {"Z", "X"} and stat[1] == int(started)
 
 
 def _open_runner(pid: int, started: int) -> int | None:
+    """Return a pidfd for the runner, or None if it has exited or its pid was reused."""
     try:
         descriptor = pidfd_open(pid)
     except ProcessLookupError:
@@ -77,11 +82,14 @@ def _open_runner(pid: int, started: int) -> int | None:
 
 
 def _watch(tail: _Tail, runner: int | None, clock: Clock, signs: SignsOfLife) -> str | None:
-    """Wait until the runner ends; None if its journal has its end, otherwise why to undo."""
+    """Wait until the run finishes or the runner dies, and kill a runner that hangs.
+
+    Return the reason for a rollback, or None if the journal has its final entry.
+    """
     poll = select.poll()
     if runner is not None:
         poll.register(runner, select.POLLIN)
-    poll.register(signs.descriptor, select.POLLHUP)  # closed when the run is over: the journal is looked at without delay
+    poll.register(signs.descriptor, select.POLLHUP)  # closed when the run ends, so that the journal is read at once
     while runner is not None and runner not in (woken := dict(poll.poll(_LOOK_EVERY_MS))):
         if signs.descriptor in woken:
             poll.unregister(signs.descriptor)
@@ -91,7 +99,7 @@ def _watch(tail: _Tail, runner: int | None, clock: Clock, signs: SignsOfLife) ->
             return None
         late = deadline is not None and now > deadline
         if late or silent:
-            with contextlib.suppress(ProcessLookupError):  # it may end in this very instant, and must be undone all the more
+            with contextlib.suppress(ProcessLookupError):  # it may have just exited, and still needs the rollback
                 pidfd_send_signal(runner, signal.SIGKILL)
             select.select([runner], [], [], 2)
             why = "a deadline passed" if late else f"no heartbeat for {signs.limit_ns // 10**9} s"
@@ -101,11 +109,11 @@ def _watch(tail: _Tail, runner: int | None, clock: Clock, signs: SignsOfLife) ->
 
 
 class SignsOfLife:
-    """What the runner writes into a pipe as long as it turns.
+    """Detects missing heartbeats on the pipe from the runner.
 
-    Silence is counted by what this process itself lived through, look by look: a machine that slept, or was too busy to run
-    either of us, proves nothing. Nor does a runner that waits for a disk: it could not be killed now either. A pipe that was
-    closed is a runner that has gone on to something else.
+    Only time in which this process was polling counts as silence, because a machine that was suspended or overloaded proves
+    nothing. Neither does a runner that is waiting for a disk, which could not be killed anyway. A closed pipe means that the
+    runner has moved on.
     """
 
     def __init__(self, descriptor: int, pid: int, *, limit_ns: int = _SILENT_NS) -> None:
@@ -117,32 +125,35 @@ class SignsOfLife:
         self._silent_ns = 0
 
     def missing(self, now: int) -> bool:
-        """Look again; whether there was none for too long."""
+        """Read pending heartbeats, and return whether the runner has been silent for too long."""
         lived = min(now - self._looked, _LONGEST_LOOK_NS) if self._looked is not None else 0
         self._looked = now
         self._silent_ns = 0 if self._heard() else self._silent_ns + lived
         return self._silent_ns > self.limit_ns
 
     def _heard(self) -> bool:
+        """Return whether the runner sent a heartbeat or need not: it closed the pipe, exited, or is waiting for a disk."""
         with contextlib.suppress(BlockingIOError):
             os.read(self.descriptor, _SIGNS)
-            return True  # no bytes at all: it was closed
+            return True  # an empty read means that the pipe was closed
         stat = stat_of(self._pid)
         return stat is None or stat[0] == "D"
 
 
 class _Tail(JournalTail):
+    """A journal follower that tracks the earliest deadline of the run."""
+
     _deadline: int | None = None
 
     def deadline(self) -> int | None:
-        """Read on, and return the earliest deadline of what is in force."""
+        """Read new journal entries, and return the earliest deadline of anything that is still active."""
         if self.read():
             self._deadline = earliest_deadline(self.record)
         return self._deadline
 
 
 def earliest_deadline(record: Record) -> int | None:
-    """The first instant by which something in force must have been undone; None where nothing is."""
+    """Return the earliest monotonic time by which a fault or deployment must be undone, or None if none is active."""
     windows = outstanding(record)
     deadlines = [window.deadline for window in windows]
     reverting = _reverting(record)
@@ -155,7 +166,7 @@ def earliest_deadline(record: Record) -> int | None:
 
 
 def _reverting(record: Record) -> dict[str, int]:
-    """The deadline of each revert that was begun and has not failed."""
+    """Return the deadline of each revert that has started and not failed, by plan node."""
     deadlines: dict[str, int] = {}
     for entry in record.entries:
         match entry.event:
@@ -169,7 +180,7 @@ def _reverting(record: Record) -> dict[str, int]:
 
 
 if __name__ == "__main__":
-    gc.set_threshold(200_000)  # the runner waits for its imports, which leave no garbage
+    gc.set_threshold(200_000)  # the runner waits for our imports, which leave no garbage
     code = main()
-    gc.freeze()  # and for its end: Python need not take its modules apart
+    gc.freeze()  # it also waits for our exit, so skip collecting the modules
     sys.exit(code)

@@ -1,6 +1,6 @@
-"""Until when a run must watch the mesh, so that every objective can be judged. Pure.
+"""Computes how long a run must observe the system so that every objective can be evaluated.
 
-Takes the plan and when its faults were injected and undone, by node (monotonic ns); gives instants.
+Injection and revert times are given by plan node. All times are monotonic ns.
 """
 
 from __future__ import annotations
@@ -15,11 +15,12 @@ _OF_SETTLING: Final = 2 * 10**9
 
 
 def converged_by(plan: Plan, injected: Mapping[str, int]) -> int:
-    """When every ``converge`` objective will have been watched long enough, with a margin."""
+    """Return the time by which every ``converge`` objective has been observed for long enough, with a margin."""
     return _converged(plan, injected) + _margin(plan)
 
 
 def _converged(plan: Plan, injected: Mapping[str, int]) -> int:
+    """Return the time by which every ``converge`` objective has been observed for long enough, without a margin."""
     objectives = plan.scenario.objectives
     in_order = sorted(injected, key=injected.__getitem__)
     instants = [
@@ -32,15 +33,19 @@ def _converged(plan: Plan, injected: Mapping[str, int]) -> int:
 
 
 def settled_by(plan: Plan, injected: Mapping[str, int], reverted: Mapping[str, int], *, now: int) -> int:
-    """When the settle phase, which begins now, may end. An objective on the phase itself needs some of it to judge."""
+    """Return the time at which a settle phase that begins ``now`` may end.
+
+    The phase has a minimum length if an objective applies to the phase itself.
+    """
     own = _OF_SETTLING if any(objective.during == "settle" for objective in plan.scenario.objectives) else 0
     return max(max(now, _converged(plan, injected), _recovered(plan, reverted)) + _margin(plan), now + own)
 
 
 def good_enough_from(plan: Plan, injected: Mapping[str, int], reverted: Mapping[str, int], *, now: int) -> int | None:
-    """From when a good round of every indicator ends the settle phase early: the margin only waits for such a round.
+    """Return the time from which one good round of every indicator ends the settle phase early.
 
-    None where more rounds could tell more: of a share or a count, or where others scrape.
+    The margin only waits for such a round. Return None if more rounds could matter: for a ``stay`` objective, or with an
+    external metrics server.
     """
     if plan.sample_lag.ns or any(objective.type.measures != "time" for objective in plan.scenario.objectives):
         return None
@@ -49,7 +54,7 @@ def good_enough_from(plan: Plan, injected: Mapping[str, int], reverted: Mapping[
 
 
 def tolerated(plan: Plan) -> dict[str, int]:
-    """By indicator, how long an outage that is still going on must be watched to know whether ``stay`` tolerates it."""
+    """Return, by indicator, how long to observe an ongoing outage to know whether ``stay`` tolerates it, in ns."""
     longest: dict[str, int] = {}
     for objective in plan.scenario.objectives:
         if objective.type.measures == "share" and (objective.tolerate is None or objective.tolerate.ns):
@@ -59,7 +64,10 @@ def tolerated(plan: Plan) -> dict[str, int]:
 
 
 def after_undo(plan: Plan, last_good: Mapping[str, int], undos: Iterable[int]) -> dict[str, int]:
-    """By indicator, how long to watch an outage that an undo may have caused. It counts only if it never ends."""
+    """Return, by indicator, how long to observe an outage that a revert may have caused, in ns.
+
+    Such an outage counts only if it never ends.
+    """
     since = min(undos, default=None)
     timed = (one.indicator for one in plan.scenario.objectives if one.type.starts_at == "injection" or one.after is not None)
     recent = (name for name in timed if since is not None and last_good.get(name, 0) >= since - _margin(plan))
@@ -67,6 +75,7 @@ def after_undo(plan: Plan, last_good: Mapping[str, int], undos: Iterable[int]) -
 
 
 def _recovered(plan: Plan, reverted: Mapping[str, int]) -> int:
+    """Return the time by which every ``recover`` objective has been observed for long enough, without a margin."""
     last = max(reverted.values(), default=0)
     instants = [
         max(_of_step(reverted, objective.after), default=last) + objective.observed_for.ns
@@ -77,12 +86,15 @@ def _recovered(plan: Plan, reverted: Mapping[str, int]) -> int:
 
 
 def _of_step(instants: Mapping[str, int], step_id: str | None) -> list[int]:
-    """The instants of every injection that a step made."""
+    """Return the times, out of those given by plan node, that belong to the injections of one step."""
     return [instant for node, instant in instants.items() if step_of(node) == step_id]
 
 
 def _margin(plan: Plan) -> int:
-    """Three rounds of the slowest source that is read: the last one must have been asked and answered before the end."""
+    """Return the extra observation time in ns: three rounds of the slowest source, plus the longest probe timeout.
+
+    The last round must be requested and answered before the run ends.
+    """
     probes = probes_of(plan.scenario.indicators)
     read = {source for indicator in plan.scenario.indicators for source in Follower(indicator, probes).sources}
     rounds = [(probes[source].every if source in probes else plan.round_every).ns for source in read]

@@ -1,5 +1,6 @@
-"""Documents to frozen values, or every problem with its file, line and column. Pure: reads no file, executes nothing.
+"""Loading and linting of scenario, environment and test files.
 
-The way in is ``scenario.load``; ``render`` writes problems, ``rules`` holds the lint rules; ``schema`` and ``reference``
-describe the grammar. Nothing is imported here: whoever only needs the values of ``model`` and ``environment`` pays for no YAML.
+Loaders turn the bytes of a YAML file into frozen values, or report every problem with its file, line and column. They read no
+files and execute nothing. This package imports nothing here, so that code that needs only the value types does not pay for
+importing the YAML parser.
 """

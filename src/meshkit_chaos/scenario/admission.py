@@ -1,4 +1,4 @@
-"""What loading has in common for every kind of document: the check against its grammar, and the result. Pure."""
+"""Schema validation of a parsed YAML file, and the result type that all file loaders return."""
 
 from __future__ import annotations
 
@@ -19,7 +19,10 @@ Text = TypeVar("Text", bound=Strict)
 
 @dataclass(frozen=True, slots=True)
 class Loaded(Generic[Value]):
-    """``value`` is None if and only if there is an error among the problems. They are sorted by their place."""
+    """The result of loading a file: its value, and its problems sorted by position.
+
+    ``value`` is None if and only if one of the problems is an error.
+    """
 
     value: Value | None
     problems: tuple[Problem, ...]
@@ -30,19 +33,20 @@ class Loaded(Generic[Value]):
 
 
 def loaded(value: Value | None, problems: Iterable[Problem]) -> Loaded[Value]:
+    """Return a load result with sorted, deduplicated problems. The value is dropped if there is an error."""
     ordered = sorted(set(problems), key=lambda problem: (problem.line, problem.column, problem.rule, problem.message))
     wrong = any(problem.severity == "error" for problem in ordered)
     return Loaded(None if wrong else value, tuple(ordered))
 
 
 def without_echoes(composed: Composed, problems: Iterable[Problem]) -> tuple[Problem, ...]:
-    """Leave out what the grammar said of a place that YAML itself was already wrong about."""
+    """Return the YAML problems, plus those of ``problems`` at positions that have no YAML problem."""
     told = {(problem.line, problem.column) for problem in composed.problems}
     return (*composed.problems, *(problem for problem in problems if (problem.line, problem.column) not in told))
 
 
 def admitted(model: type[Text], data: Any, *, root: Node, path: str) -> tuple[Text | None, list[Problem]]:
-    """The data as the grammar's model, or every problem that it has with it."""
+    """Validate parsed YAML against a model, and return either the model instance or all problems."""
     try:
         return model.model_validate(data), []
     except ValidationError as error:

@@ -1,7 +1,4 @@
-"""Lists and mappings of a document that are written in brackets, as JSON writes them, and one more item in them.
-
-Takes a document's text and one of its keys; gives where the brackets are, if there are any. The places are the parser's marks.
-"""
+"""Editing of YAML lists and mappings that are written in flow style, with brackets."""
 
 from __future__ import annotations
 
@@ -18,7 +15,11 @@ _Loader: Final = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
 
 
 class Brackets(NamedTuple):
-    """Places are characters of ``whole``. ``last``: where the last item begins and ends; None where there is none."""
+    """The position of a YAML list or mapping that is written in flow style, with brackets.
+
+    Positions are character offsets into ``whole``. ``last`` is the start and end of the last item, or None if there are no
+    items.
+    """
 
     whole: str
     start: int
@@ -27,7 +28,7 @@ class Brackets(NamedTuple):
 
     @classmethod
     def of(cls, text: str, key: str | None = None) -> Brackets | None:
-        """Those around the value of a key of the document, or around the document itself."""
+        """Locate the value of a top-level key, or the whole document. Return None if it is not in flow style."""
         events: Iterator[Any] = iter(yaml.parse(text, Loader=_Loader))
         first = next(event for event in events if type(event) in _OPENING)
         while key is not None:
@@ -47,10 +48,11 @@ class Brackets(NamedTuple):
 
     @property
     def text(self) -> str:
+        """The source text of the collection, including its brackets."""
         return self.whole[self.start : self.end]
 
     def with_more(self, added: Any) -> str:
-        """The document with more items of the list or mapping behind the last one, on a line of its own if that one is."""
+        """Return the YAML text with items appended to this collection, on separate lines if the last item has its own."""
         items = [json.dumps(item, ensure_ascii=False) for item in added] if isinstance(added, list) else _pairs(added)
         if self.last is None:
             return self.whole[: self.start + 1] + ", ".join(items) + self.whole[self.start + 1 :]
@@ -62,11 +64,12 @@ class Brackets(NamedTuple):
 
 
 def _pairs(added: dict[str, Any]) -> list[str]:
+    """Format each entry of a mapping as ``"key": value``."""
     return [f"{json.dumps(name, ensure_ascii=False)}: {json.dumps(value, ensure_ascii=False)}" for name, value in added.items()]
 
 
 def _end_of(begins: Event, events: Iterator[Any]) -> Any:
-    """Read on to the event that ends what begins with this one."""
+    """Consume parser events up to the end of the YAML node that begins with ``start``, and return the last event."""
     depth, event = int(type(begins) in _OPENING), begins
     while depth:
         event = next(events)

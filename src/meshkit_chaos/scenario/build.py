@@ -1,7 +1,6 @@
-"""Scenarios as frozen values: the grammar's models with every default filled in, each part remembering its place.
+"""Conversion of a validated scenario into a frozen ``Scenario``, with defaults applied and source locations kept.
 
-Takes a scenario that the grammar admits and the document's defaults; gives a Draft. Nothing is refused here except parameters
-that a fault does not have: whether the scenario makes sense is for the lint rules to say.
+Only invalid faults and fault parameters are reported here. The lint rules check everything else.
 """
 
 from __future__ import annotations
@@ -60,16 +59,17 @@ from meshkit_chaos.slo import Duration
 
 
 class Placed(Struct, frozen=True):
-    """A step and where it stands."""
+    """A scenario step and its location in the YAML file."""
 
     step: Step
     at: At
 
 
 class Draft(Struct, frozen=True, kw_only=True):
-    """A built scenario with its places. ``steps`` holds all steps, those inside branches too, in the order of the text.
+    """A built scenario, with the source locations that lint rules need to report problems.
 
-    ``uses``: every reference to an indicator, with its place. ``shared``: the document's defaults.
+    ``steps`` lists all steps in file order, including nested ones. ``uses`` lists every reference to an indicator with its
+    location. ``shared`` holds the file's defaults.
     """
 
     scenario: Scenario
@@ -81,15 +81,16 @@ class Draft(Struct, frozen=True, kw_only=True):
     shared: DefaultsText
 
     def says(self, key: str) -> bool:
-        """Whether the scenario or the document's defaults give the ``key`` a value, be it the usual one."""
+        """Return whether the scenario or the file's defaults set ``key`` explicitly, even to its default value."""
         return getattr(self.text, key) is not None or getattr(self.shared, key) is not None
 
     def place(self, key: str) -> At:
-        """Where the scenario's ``key`` stands: in the scenario, or in the document's defaults."""
+        """Return where ``key`` is written: in the scenario, or in the file's defaults."""
         return _place(key, text=self.text, at=self.at, defaults_at=self.defaults_at)
 
 
 def _place(key: str, *, text: ScenarioText, at: At, defaults_at: At) -> At:
+    """Return the location of a scenario key: in the scenario if it is set there, otherwise in the defaults."""
     own = key not in DefaultsText.DEFAULTABLE or getattr(text, key) is not None
     return (at if own else defaults_at).below(key)
 
@@ -97,7 +98,7 @@ def _place(key: str, *, text: ScenarioText, at: At, defaults_at: At) -> At:
 def built_scenario(
     text: ScenarioText, *, at: At, shared: DefaultsText, defaults_at: At, measured: dict[str, MeasuredIndicator]
 ) -> Draft:
-    """Build one scenario with the indicators that it uses, in the document's order."""
+    """Build one scenario, including the indicators that it uses in file order."""
     placed: list[Placed] = []
     steps = _Steps(placed).sequence(text.steps, at.below("steps"))
     scenario = _scenario(text, steps=steps, shared=shared)
@@ -110,12 +111,13 @@ def built_scenario(
 
 
 def with_probes_read(names: Iterable[str], measured: Mapping[str, MeasuredIndicator]) -> frozenset[str]:
-    """These indicators, and those whose probes their queries read."""
+    """Return the indicator names, plus the names of the indicators whose probes their queries read."""
     used = frozenset(names)
     return used.union(*(measured[name].reads for name in used if name in measured))
 
 
 def _scenario(text: ScenarioText, *, steps: tuple[Step, ...], shared: DefaultsText) -> Scenario:
+    """Build a scenario without its indicators, taking unset keys from the file's defaults."""
     defaults = {key: getattr(shared, key) for key in DefaultsText.DEFAULTABLE if getattr(text, key) is None}
     text = text.model_copy(update=defaults)
     radius = text.blast_radius or BlastRadiusText()
@@ -143,6 +145,7 @@ def _steady_state(text: SteadyStateText | None) -> SteadyState:
 
 
 def _prerequisite(need: MembersNeed | IndicatorNeed | CheckNeed, position: int) -> Prerequisite:
+    """Build a prerequisite. An unnamed check is named after its ``position`` in the list."""
     match need:
         case MembersNeed():
             return MembersPrerequisite(up=need.members, role=need.role)
@@ -153,7 +156,7 @@ def _prerequisite(need: MembersNeed | IndicatorNeed | CheckNeed, position: int) 
 
 
 class _Steps(Struct, frozen=True):
-    """Builds steps and numbers them as they are met, so that default ids are unique."""
+    """A builder of scenario steps that numbers them in file order, so that default ids are unique."""
 
     placed: list[Placed]
 
@@ -161,13 +164,15 @@ class _Steps(Struct, frozen=True):
         return tuple(self.step(text, at.below(position)) for position, text in enumerate(texts))
 
     def step(self, text: StepText, at: At) -> Step:
+        """Build one step, and record it with its location."""
         position = len(self.placed)
-        self.placed.append(Placed(WaitStep(id="", wait=Duration(0)), at))  # keeps the number while branches are built
+        self.placed.append(Placed(WaitStep(id="", wait=Duration(0)), at))  # reserve the number while nested steps are built
         step = self.built(text, at, number=position + 1)
         self.placed[position] = Placed(step, at)
         return step
 
     def built(self, text: StepText, at: At, *, number: int) -> Step:
+        """Convert a validated step into its frozen value. ``number`` is used for the default id."""
         match text:
             case FaultText():
                 parameters = fault_parameters(text.fault, text.parameters or {}, at=at)
@@ -206,7 +211,7 @@ def _ramp(text: RampText) -> Ramp:
 
 
 def _indicator_uses(scenario: Scenario, place: Callable[[str], At], steps: list[Placed]) -> Iterator[tuple[str, At]]:
-    """Where a scenario refers to indicators: all the places there are."""
+    """Yield the name and location of every reference to an indicator in a scenario."""
     for number, name in enumerate(scenario.steady_state.indicators):
         yield name, place("steady_state").below("indicators", number)
     for number, need in enumerate(scenario.prerequisites):

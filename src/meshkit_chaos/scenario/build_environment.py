@@ -1,4 +1,4 @@
-"""An environment as a frozen value, and what lint finds in it: what all kinds share. The rest is left to its kind."""
+"""Building and linting of the parts of an environment file that all environment kinds share."""
 
 from __future__ import annotations
 
@@ -23,7 +23,10 @@ from meshkit_chaos.scenario.templates import TemplateValues, references
 
 
 def built_environment(text: EnvironmentText, *, at: At, path: str, digest: str) -> EnvironmentDescription:
-    """Build it; whether it may be used, the findings say."""
+    """Build an environment description from a validated file, and report its lint problems through ``at``.
+
+    The result is usable only if no error was reported.
+    """
     shared = filled(
         EnvironmentDescription,
         text,
@@ -55,6 +58,7 @@ def built_environment(text: EnvironmentText, *, at: At, path: str, digest: str) 
 
 
 def _lint_templates(text: EnvironmentText, description: EnvironmentDescription, at: At) -> None:
+    """Report invalid templates under ``env`` and ``joined``."""
     known = known_in(description)
     for name, value in (text.env or {}).items():
         lint_template(value, at=at.below("env", name), known=known)
@@ -64,7 +68,7 @@ def _lint_templates(text: EnvironmentText, description: EnvironmentDescription, 
 
 
 def _lint_joined(joined: Joined, description: EnvironmentDescription, *, at: At, known: TemplateValues) -> None:
-    """The item must be there for all members that it is made of; which they are, it may say."""
+    """Check that a ``joined`` entry names existing members, and that its template is valid for all of them."""
     members = {member.name: member for member in description.members}
     for number, name in enumerate(joined.of):
         if name not in members:
@@ -77,6 +81,7 @@ def _lint_joined(joined: Joined, description: EnvironmentDescription, *, at: At,
 
 
 def _lint_checks(text: EnvironmentText, description: EnvironmentDescription, at: At) -> None:
+    """Lint the environment's readiness, drain and role checks, and its metrics settings."""
     known = known_in(description)
     if description.ready is not None:
         lint_check(description.ready.check, at=at.below("ready"), known=known)
@@ -90,7 +95,7 @@ def _lint_checks(text: EnvironmentText, description: EnvironmentDescription, at:
 
 
 def _lint_secrets(text: EnvironmentText, at: At) -> None:
-    """A secret is used where its value goes to a program or over a wire, never where it would become a name of something."""
+    """Report secrets that share a name with a variable, or are used in values that the results record."""
     secrets = text.secrets or {}
     for name in secrets:
         if name in (text.vars or {}):

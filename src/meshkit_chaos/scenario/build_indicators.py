@@ -1,7 +1,4 @@
-"""The indicators of a document: built, checked on their own, and known by what objectives must know of them.
-
-Takes the grammar's indicators and the environment; gives the frozen indicators with the facts of their queries, and findings.
-"""
+"""Building and linting of the indicators (SLIs) of a scenario file."""
 
 from __future__ import annotations
 
@@ -27,14 +24,16 @@ from meshkit_chaos.slo.probe import PROBE_SERIES, PROBE_VALUE
 
 _ALWAYS_THERE: Final = frozenset({"up", *PROBE_SERIES})
 _NEED: Final = {"any": ("max", Band(">=", 1.0)), "all": ("min", Band(">=", 1.0)), "majority": ("avg", Band(">", 0.5))}
+"""The PromQL aggregation and the threshold for each value of a probe's ``need`` key."""
 _FASTEST_COMMAND: Final = Duration(10**9)
 _FASTEST_PROBE: Final = Duration(10**7)
 
 
 class MeasuredIndicator(Struct, frozen=True, kw_only=True):
-    """``every``: the length of the rounds that its query is evaluated in. ``facts`` is None where the query cannot be read.
+    """An indicator, with its sampling interval and the analysis of its query.
 
-    ``reads``: the probes that its query names, whoever has them.
+    ``every`` is the sampling interval. ``facts`` is None if the query cannot be parsed. ``reads`` lists the probes that the
+    query names, including those of other indicators.
     """
 
     indicator: Indicator
@@ -44,9 +43,10 @@ class MeasuredIndicator(Struct, frozen=True, kw_only=True):
 
 
 class Surroundings(Struct, frozen=True, kw_only=True):
-    """What lies outside the scenario document: ``environment`` where it is known, and the length of a scraping round.
+    """The facts from outside a scenario file that lint checks it against.
 
-    ``exported``: what a target exports, where somebody looked.
+    ``environment`` is None if it is unknown. ``round_every`` is the scrape interval. ``exported`` holds the series that a
+    target exports, if they were fetched.
     """
 
     environment: EnvironmentDescription | None
@@ -55,6 +55,7 @@ class Surroundings(Struct, frozen=True, kw_only=True):
 
     @property
     def known_templates(self) -> TemplateValues:
+        """The names that templates may refer to. Without an environment, most names are accepted."""
         environment = self.environment
         if environment is None:
             return TemplateValues(others=None, certificates=None)
@@ -64,9 +65,10 @@ class Surroundings(Struct, frozen=True, kw_only=True):
 def measured_indicators(
     written: Mapping[str, IndicatorText], *, at: At, around: Surroundings, broken: frozenset[str] | None = frozenset()
 ) -> dict[str, MeasuredIndicator]:
-    """Build every indicator. One with a problem of its own is there too, so that references to it are not told as unknown.
+    """Build and lint every indicator of a file.
 
-    ``broken``: names of indicators that could not be read; None where no name is known.
+    An indicator with problems is still returned, so that references to it are not reported as unknown. ``broken`` names the
+    indicators that failed validation, or is None if their names are unknown.
     """
     found = {name: _measured(name, text, at=at.below(name), around=around) for name, text in written.items()}
     probes = {name: one.indicator.probe for name, one in found.items() if one.indicator.probe is not None}
@@ -78,12 +80,15 @@ def measured_indicators(
 
 
 def _finds(probe: Probe) -> bool:
-    """Whether its answers can hold a number."""
+    """Return whether a probe extracts a number from its responses."""
     return isinstance(probe.check, HttpCheck) and probe.check.path is not None
 
 
 def _with_probes(measured: MeasuredIndicator, probes: Mapping[str, Probe]) -> MeasuredIndicator:
-    """What reads nothing but other indicators' probes is looked at in the rounds of the one that is asked most often."""
+    """Return the indicator with the names of the probes that its query reads.
+
+    An indicator that reads only other indicators' probes is sampled at the interval of the most frequent one.
+    """
     if measured.facts is None:
         return measured
     query = measured.facts.query
@@ -97,7 +102,7 @@ def _with_probes(measured: MeasuredIndicator, probes: Mapping[str, Probe]) -> Me
 
 
 def _lint_numbers(measured: MeasuredIndicator, numberless: frozenset[str], *, at: At) -> None:
-    """Whether there can be a number where the query reads one."""
+    """Report a query that reads ``probe_value`` from one of the ``valueless`` probes, which extract no number."""
     if measured.facts is None:
         return
     for selector, matcher in named_probes(measured.facts.query):
@@ -110,7 +115,7 @@ def _lint_numbers(measured: MeasuredIndicator, numberless: frozenset[str], *, at
 def _lint_sources(
     measured: MeasuredIndicator, probes: list[str], *, numberless: frozenset[str], at: At, around: Surroundings
 ) -> None:
-    """Whether something measures what the query reads: a probe of this document, or the environment's metrics."""
+    """Report a query that reads series which neither a probe nor the environment's metrics provide."""
     facts, own = measured.facts, measured.indicator.probe is not None
     if facts is None or not (own or _only_probes_leave(PROBE_SERIES[0], around)):
         return
@@ -128,13 +133,14 @@ def _lint_sources(
 
 
 def _only_probes_leave(metric: str, around: Surroundings) -> bool:
-    """Whether a metric can be told to come from our probes alone: members may export one of that name."""
+    """Return whether a metric is known to come only from probes, and not from members that export the same name."""
     metrics = around.environment.metrics if around.environment is not None else None
     listed = metrics is not None and (metrics.external is not None or metric in metrics.names)
     return around.environment is not None and not listed and not (around.exported and metric in around.exported.series)
 
 
 def _measured(name: str, text: IndicatorText, *, at: At, around: Surroundings) -> MeasuredIndicator:
+    """Build and lint one indicator."""
     probe = _probe(name, text.probe, at=at.below("probe"), around=around) if text.probe is not None else None
     query, band = _query_and_band(name, text, at=at)
     written = text.promql is not None or text.alert is not None
@@ -160,11 +166,12 @@ def _measured(name: str, text: IndicatorText, *, at: At, around: Surroundings) -
 
 
 def _query_key(text: IndicatorText) -> str:
+    """Return the YAML key that holds the indicator's query: ``promql`` or ``alert``."""
     return "promql" if text.alert is None else "alert"
 
 
 def _lint_alert_keys(text: IndicatorText, *, at: At) -> None:
-    """An alert expression already says what is measured and when that is bad."""
+    """Report keys that conflict with ``alert``, which already defines what is measured and when that is bad."""
     given = {
         ("promql",): text.promql is not None,
         ("good",): text.good is not None,
@@ -177,6 +184,7 @@ def _lint_alert_keys(text: IndicatorText, *, at: At) -> None:
 
 
 def _query_and_band(name: str, text: IndicatorText, *, at: At) -> tuple[str, Band]:
+    """Return an indicator's PromQL query and threshold, and report missing or conflicting keys."""
     if text.alert is not None:
         _lint_alert_keys(text, at=at)
         return text.alert, Band("==", 0.0)
@@ -205,6 +213,7 @@ def _query_and_band(name: str, text: IndicatorText, *, at: At) -> tuple[str, Ban
 
 
 def _facts(query: str, *, text: IndicatorText, at: At, around: Surroundings) -> QueryFacts | Unreadable:
+    """Parse an indicator's query, and report syntax errors and unknown metrics or labels."""
     at = at.below(_query_key(text))
     facts = query_facts(query)
     if isinstance(facts, Unreadable):
@@ -219,6 +228,7 @@ def _facts(query: str, *, text: IndicatorText, at: At, around: Surroundings) -> 
 
 
 def _lint_purpose(facts: QueryFacts, band: Band, *, at: At) -> None:
+    """Report a query that can never be bad, or never be good, under its threshold."""
     reason = facts.pointless(band)
     if reason is not None:
         hint = (
@@ -228,6 +238,7 @@ def _lint_purpose(facts: QueryFacts, band: Band, *, at: At) -> None:
 
 
 def _lint_metrics(facts: QueryFacts, *, text: IndicatorText, at: At, around: Surroundings) -> None:
+    """Report metrics in a query that the environment does not provide, or that a probe's query cannot read."""
     environment = around.environment
     if around.exported is not None and text.probe is None:
         by_server = environment is not None and environment.metrics is not None and environment.metrics.external is not None
@@ -236,7 +247,7 @@ def _lint_metrics(facts: QueryFacts, *, text: IndicatorText, at: At, around: Sur
         return
     wanted = sorted(facts.metrics - _ALWAYS_THERE)
     names = environment.metrics.names if environment.metrics is not None else ()
-    for metric in wanted if names and around.exported is None else ():  # what was seen counts for more than what is listed
+    for metric in wanted if names and around.exported is None else ():  # fetched series override the list
         if metric not in names:
             hint = at.meant(metric, names) or f"if the metric exists, add it to metrics.names in {environment.path}"
             at.say("MC104", f"the environment {environment.name} does not list the metric {metric}", hint=hint)
@@ -247,6 +258,7 @@ def _lint_metrics(facts: QueryFacts, *, text: IndicatorText, at: At, around: Sur
 
 
 def _probe(name: str, text: ProbeText, *, at: At, around: Surroundings) -> Probe:
+    """Build an indicator's probe, and lint its check, origin and interval."""
     check = text.value()
     lint_check(check, at=at, known=around.known_templates)
     if text.asked_from is not None and around.environment is not None:
@@ -263,6 +275,7 @@ def _probe(name: str, text: ProbeText, *, at: At, around: Surroundings) -> Probe
 
 
 def _lint_place(client: str, environment: EnvironmentDescription, *, at: At) -> None:
+    """Report a probe whose ``from`` key does not name a long-running client of the environment."""
     clients = [one.name for one in environment.clients if not one.once]
     if client not in clients:
         hint = at.meant(client, clients) or (

@@ -1,4 +1,4 @@
-"""The operator's own levers of an environment document: as values, and what lint finds in them."""
+"""Building and linting of the custom actions (``named_levers``) of an environment file."""
 
 from __future__ import annotations
 
@@ -10,11 +10,12 @@ from meshkit_chaos.scenario.reachable import known_in
 
 
 def built_named_levers(texts: dict[str, NamedLeverText] | None) -> dict[str, NamedLeverDescription]:
+    """Build the custom actions of an environment, by name."""
     return {name: text.value() for name, text in (texts or {}).items()}
 
 
 def lint_named_levers(description: EnvironmentDescription, at: At) -> None:
-    """Find templates that nobody fills; ``at`` is the document."""
+    """Report invalid templates and checks in custom actions. ``at`` is the root of the environment file."""
     known = known_in(description)
     for name, lever in description.named_levers.items():
         place = at.below("named_levers", name)

@@ -1,4 +1,4 @@
-"""Members that a document counts or lists: as values, and what lint finds in them."""
+"""Building and linting of the members of an environment file, which are given as a count or as a list."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _INDEX: Final = "${index}"
 
 
 def built_members(text: EnvironmentText, alike: MemberDescription | None = None) -> tuple[MemberDescription, ...]:
-    """``alike``: what the kind's own keys say of every member."""
+    """Build the description of every member. ``defaults`` holds the kind-specific settings shared by all members."""
     common = structs.replace(
         alike or MemberDescription(name="", command=()),
         env=dict(text.env or {}),
@@ -38,6 +38,7 @@ def built_members(text: EnvironmentText, alike: MemberDescription | None = None)
 
 
 def _own(member: MemberText, common: MemberDescription) -> MemberDescription:
+    """Return a member's description, with its own settings applied over the common ones."""
     return MemberDescription(
         name=member.name,
         command=member.command or common.command,
@@ -51,20 +52,24 @@ def _own(member: MemberText, common: MemberDescription) -> MemberDescription:
 
 
 def _numbers(ports: dict[str, int] | tuple[str, ...] | None) -> dict[str, int]:
+    """Return the port numbers by name, or an empty mapping if the ports are given only by name."""
     return dict(ports) if isinstance(ports, dict) else {}
 
 
 def own_texts(
     text: EnvironmentText, description: EnvironmentDescription, at: At
 ) -> Iterator[tuple[At, MemberText, MemberDescription]]:
-    """The members that have keys of their own: where each stands, what it says, and what it became."""
+    """Yield the location, YAML settings and built description of each member that has settings of its own."""
     for number, member in enumerate(text.members if isinstance(text.members, list) else ()):
         if isinstance(member, MemberText):
             yield at.below("members", number), member, description.members[number]
 
 
 def lint_members(text: EnvironmentText, description: EnvironmentDescription, at: At) -> None:
-    """Tell the first member that is wrong: of counted members, the others would be wrong alike."""
+    """Report invalid member templates, and the first member with a bad name or a duplicate port.
+
+    Only the first is reported, because counted members would all have the same problem.
+    """
     for place, own, built in own_texts(text, description, at):
         known = replace(known_in(description), ports=frozenset(built.ports))
         for name, value in (own.env or {}).items():
@@ -87,7 +92,7 @@ def lint_members(text: EnvironmentText, description: EnvironmentDescription, at:
 
 
 def lint_member_keys(text: EnvironmentText, description: EnvironmentDescription, at: At, *, unfit: tuple[str, ...]) -> None:
-    """``unfit``: the keys of a member that mean nothing to this kind."""
+    """Report member keys that this kind of environment does not support."""
     for place, member, _ in own_texts(text, description, at):
         for own in unfit:
             if getattr(member, own) is not None:
@@ -97,7 +102,10 @@ def lint_member_keys(text: EnvironmentText, description: EnvironmentDescription,
 
 
 def lint_ports(text: EnvironmentText, description: EnvironmentDescription, at: At, *, numbered: bool) -> None:
-    """``numbered``: the kind's ports have their numbers in the document; otherwise free ones are found."""
+    """Report ports that are given in the wrong form for this kind of environment.
+
+    With ``numbered``, the file must give port numbers. Otherwise it must give only names, and free ports are chosen.
+    """
     hint = "write ports: {client: 2379}" if numbered else "write ports: [client]; free port numbers are chosen automatically"
     said = f"in an environment of kind {text.kind}, ports {'need numbers' if numbered else 'cannot have numbers'}"
     for place, ports in ((at, text.ports), *((place, one.ports) for place, one, _ in own_texts(text, description, at))):

@@ -1,4 +1,4 @@
-"""How members leave and join, as a frozen value, and what lint finds in it."""
+"""Building and linting of the ``membership`` settings, which define how members leave and join a cluster."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def built_membership(text: MembershipText | None) -> MembershipDescription | Non
 
 
 def lint_membership(description: EnvironmentDescription, at: At) -> None:
-    """Find templates that nobody fills, an entry that would be everybody's, and a removal that does not say of whom."""
+    """Report invalid URLs and templates under ``membership``, and an ``equals`` that is the same for all members."""
     found = description.membership
     if found is None:
         return
@@ -40,11 +40,12 @@ def lint_membership(description: EnvironmentDescription, at: At) -> None:
 
 
 def _lint_call(call: MembershipCall, *, at: At, known: TemplateValues, of_body: TemplateValues | None = None) -> None:
+    """Lint the URL and body of a membership request. ``body_known`` overrides the names that the body may use."""
     lint_template(call.url, at=at.below("url"), known=known)
     lint_url(call.url, at=at.below("url"))
     lint_template(call.body, at=at.below("body"), known=of_body or known)
 
 
 def _own_address(known: TemplateValues) -> str:
-    """What no two members have in common."""
+    """Return a template whose value differs for each member, for use in a hint."""
     return "http://${member.host}:${member.port." + min(known.ports) + "}" if known.ports else "${member.name}"

@@ -1,6 +1,7 @@
-"""``metrics:`` of an environment document as a value, and what lint finds in it.
+"""Building and linting of the ``metrics`` settings of an environment file.
 
-Refuses credentials in an address (they would be recorded), tenants of what has none, and half a client certificate.
+Lint rejects credentials in a URL (they would be recorded), a tenant for a server without tenants, and a client certificate
+without its key.
 """
 
 from __future__ import annotations
@@ -31,7 +32,7 @@ _USERINFO: Final = re.compile(r"^[a-z]+://[^/]*@")
 
 
 def built_metrics(text: MetricsText | None) -> Metrics | None:
-    """Where metrics come from, with every default filled in; None where the document has none."""
+    """Build the metrics settings with all defaults applied, or return None if the file has none."""
     if text is None:
         return None
     server = text.prometheus or text.grafana
@@ -43,6 +44,7 @@ def built_metrics(text: MetricsText | None) -> Metrics | None:
 
 
 def _external(text: PrometheusText | GrafanaText) -> ExternalMetrics:
+    """Build the settings for reading metrics from a Prometheus or Grafana server."""
     basic = text.basic if isinstance(text, PrometheusText) else None
     bearer = text.bearer if isinstance(text, PrometheusText) else text.token
     access = filled(
@@ -64,12 +66,12 @@ def _grafana(text: GrafanaText) -> GrafanaDetails:
 
 
 def built_tls(text: TlsText | None) -> TlsFiles | None:
-    """As paths, which are read by whoever connects."""
+    """Build the TLS settings. The files are not read until a connection is made."""
     return filled(TlsFiles, text) if text else None
 
 
 def lint_metrics(text: MetricsText | None, description: EnvironmentDescription, *, at: At, known: TemplateValues) -> None:
-    """Find what is wrong with ``metrics:``; ``at`` is its mapping."""
+    """Report problems in the ``metrics`` settings. ``at`` is the location of that mapping."""
     metrics = description.metrics
     if text is None or metrics is None:
         return
@@ -88,6 +90,7 @@ def lint_metrics(text: MetricsText | None, description: EnvironmentDescription, 
 
 
 def _lint_select(text: str, *, at: At) -> None:
+    """Report a ``select`` value that is not a plain list of PromQL label matchers."""
     facts = query_facts(text if text.strip().startswith("{") else f"{{{text}}}") if text else None
     if isinstance(facts, Unreadable):
         at.say("MC103", facts.reason, hint='write only label matchers, such as job="mesh"')
@@ -98,12 +101,13 @@ def _lint_select(text: str, *, at: At) -> None:
 
 
 def lint_tls(files: TlsFiles | None, *, at: At) -> None:
-    """Half a certificate is none."""
+    """Report a client certificate without its key, or a key without its certificate."""
     if files is not None and bool(files.certificate) != bool(files.key):
         at.say("MC130", "a client certificate and its key must be set together", hint="set both")
 
 
 def _lint_own_keys(text: MetricsText, at: At) -> None:
+    """Report ``every`` and ``timeout`` beside an external server, because they apply only to direct scraping."""
     inside = "prometheus" if text.prometheus is not None else "grafana"
     for name in ("every", "timeout"):
         if getattr(text, name) is not None:
@@ -117,6 +121,7 @@ def _lint_own_keys(text: MetricsText, at: At) -> None:
 
 
 def _lint_server(text: MetricsText, external: ExternalMetrics, *, at: At, known: TemplateValues) -> None:
+    """Report invalid or conflicting settings of a Prometheus or Grafana server."""
     at = at.below("prometheus" if text.prometheus is not None else "grafana")
     url = external.access.url
     lint_url(url, at=at.below("url"))

@@ -1,6 +1,6 @@
-"""The binaries of an environment document: as values, and what lint finds in them.
+"""Building and linting of the ``binaries`` of an environment file, and of the commands that run them.
 
-Refuses a binary that would be run in another way than as what was verified.
+Lint rejects a command that could run something other than the verified binary.
 """
 
 from __future__ import annotations
@@ -20,7 +20,10 @@ def built_binaries(texts: dict[str, BinaryText] | None) -> dict[str, BinaryDescr
 
 
 def lint_command(arguments: tuple[str, ...], *, at: At, known: TemplateValues, binaries: frozenset[str]) -> None:
-    """A binary is a command's whole first argument: behind another program, that program would be what is run."""
+    """Lint the templates in a command, and require ``${binary.NAME}`` to be the whole first argument.
+
+    A wrapper program in front of the binary could run something other than the verified file.
+    """
     for number, argument in enumerate(arguments):
         place = at.below(number)
         if "${binary." not in argument:
@@ -37,7 +40,7 @@ def lint_command(arguments: tuple[str, ...], *, at: At, known: TemplateValues, b
 
 
 def lint_binaries(description: EnvironmentDescription, at: At) -> None:
-    """Find binaries at places that depend on what is not known yet."""
+    """Report binary paths with templates other than variables, and build commands with any template."""
     variables = TemplateValues(
         ports=frozenset(),
         joined=frozenset(),

@@ -1,6 +1,6 @@
-"""Worlds and tests as frozen values: the grammar's models with every default filled in.
+"""Conversion of a validated scenario test file into a frozen ``TestFile``, with defaults applied.
 
-Takes a test document that the grammar admits; gives a ``TestFile``. What cannot be a series is said at its place and left out.
+An invalid series definition is reported at its location and skipped.
 """
 
 from __future__ import annotations
@@ -55,7 +55,7 @@ _TARGET_LABEL: Final = re.compile(r"[{,]\s*(member|instance)\s*[=!]")
 
 
 def built_tests(text: TestsText, *, at: At, path: str, data: Any) -> TestFile:
-    """Build every test. ``data`` is the document as plain values: a test without a name is called by its own text."""
+    """Build every test of a file. ``data`` is the parsed YAML, from which unnamed tests get their names."""
     shared = _series(text.series or {}, at=at.below("series"))
     tests = tuple(
         _test(test, shared=shared, common=text, at=at.below("tests", number), data=data["tests"][number])
@@ -67,6 +67,7 @@ def built_tests(text: TestsText, *, at: At, path: str, data: Any) -> TestFile:
 def _test(
     text: WorldTestText | RecordTestText, *, shared: Mapping[Labels, WorldSeries], common: TestsText, at: At, data: Any
 ) -> ScenarioTest:
+    """Build one scenario test. An unnamed test is named after its simulated behaviour or its record."""
     _expects_something(text.expect, at=at.below("expect"))
     told = text.world if isinstance(text, WorldTestText) else WorldText()
     about = flow(data["world"]) if isinstance(text, WorldTestText) else f"record {text.record}"
@@ -82,6 +83,7 @@ def _test(
 
 
 def _expects_something(text: ExpectedText, *, at: At) -> None:
+    """Report a test that expects nothing, or that names an objective without a verdict."""
     if not text.model_fields_set - {"moments"}:
         at.say("MC206", "the test has no expectation", hint="add `expect: pass`")
     if text.objective and text.verdict is None:
@@ -103,6 +105,7 @@ def _expected(text: ExpectedText) -> Expected:
 
 
 def _world(text: WorldText, *, shared: Mapping[Labels, WorldSeries], common: TestsText, at: At) -> World:
+    """Build a test's simulated behaviour, merged with the series, roles and probes that all tests share."""
     elects = text.leader_back_after != NEVER
     own = _series(text.series or {}, at=at.below("series"))
     return filled(
@@ -131,6 +134,7 @@ def _windows(texts: Sequence[WindowText] | None) -> tuple[WorldWindow, ...]:
 
 
 def _about(text: WindowText) -> tuple[str, ...]:
+    """Return the metrics, members or probes that a time window applies to. Empty means all."""
     match text:
         case MetricsWindowText():
             return tuple(text.names or ())
@@ -142,6 +146,7 @@ def _about(text: WindowText) -> tuple[str, ...]:
 
 
 def _series(texts: Mapping[str, SeriesText], *, at: At) -> dict[Labels, WorldSeries]:
+    """Build the simulated series by label set, and report selectors that do not name exactly one series."""
     found: dict[Labels, WorldSeries] = {}
     for written, text in texts.items():
         labels = series_labels(written)
@@ -161,7 +166,7 @@ def _series(texts: Mapping[str, SeriesText], *, at: At) -> dict[Labels, WorldSer
 
 
 def series_labels(written: str) -> Labels | None:
-    """The one series that a text names; None where it is no such name."""
+    """Return the labels of the single series that a selector names, or None if it does not name exactly one."""
     try:
         selector = promql.parse(written).plain_selector
     except promql.PromQLError:
@@ -175,6 +180,7 @@ def series_labels(written: str) -> Labels | None:
 
 
 def _value(text: SeriesText) -> Follows | Leads | Steps | Rises:
+    """Build the rule that gives a simulated series its values over time."""
     match text:
         case FollowsText():
             return Follows(good=text.good, bad=text.bad)
@@ -187,4 +193,5 @@ def _value(text: SeriesText) -> Follows | Leads | Steps | Rises:
 
 
 def _pairs(text: StepsText) -> Iterable[tuple[Duration, Any]]:
+    """Return the time and value of each step of a simulated series."""
     return text.steps.items()

@@ -1,4 +1,4 @@
-"""What an environment document says of the certificates that each run issues for its members."""
+"""Settings for the TLS certificates that each run issues to its members."""
 
 from __future__ import annotations
 
@@ -14,13 +14,15 @@ CERT: Final = "cert"
 KEY: Final = "key"
 AUTHORITY: Final = "authority"
 FILES: Final = {CERT: "tls/cert.pem", KEY: "tls/key.pem", AUTHORITY: "tls/authority.pem"}
-"""Where a member finds them, below its folder, where the document does not say."""
+"""The default paths of a member's certificate files, relative to its directory."""
 
 
 class Certificates(Struct, frozen=True, kw_only=True):
-    """``port``: where members show them, by TLS from the first byte. ``names``: in each, besides a member's name and address.
+    """Settings for the TLS certificates that a run issues to its members.
 
-    ``files``: by what they hold, paths below the member's folder. ``reload``: the signal on which a member reads them again.
+    ``port`` is where members serve them with implicit TLS. ``names`` are added to each certificate, besides the member's name
+    and address. ``files`` maps each file's purpose to its path in the member's directory. ``reload`` is the signal that makes a
+    member reread the files.
     """
 
     port: str
@@ -32,7 +34,7 @@ class Certificates(Struct, frozen=True, kw_only=True):
 
 
 def certificate_templates(certificates: Certificates | None, folder: str) -> dict[str, str]:
-    """How a member is told where its files are: template → path."""
+    """Return the values of the ``${certificate.…}`` templates: the paths of the files in a member's directory."""
     return (
         {} if certificates is None else {f"certificate.{what}": f"{folder}/{path}" for what, path in certificates.files.items()}
     )

@@ -1,4 +1,4 @@
-"""What must hold of checks wherever they stand: addresses that can be asked, and templates that something fills."""
+"""Lint rules for HTTP, TCP and command checks: valid addresses and known templates."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ from meshkit_chaos.slo import Check, CommandCheck, HttpCheck, TcpCheck
 
 _ADDRESSES: Final = ("http://", "https://", "${")
 _WHOLE: Final = re.compile(r"\$\{(joined|var|secret)\.")
-"""Templates that may hold an address with its port."""
+"""Matches templates whose value may be a whole address, including the port."""
 
 
 def lint_check(check: Check, *, at: At, known: TemplateValues) -> None:
-    """Find what is wrong with one check; ``at`` is the mapping that holds ``http``, ``tcp`` or ``command``."""
+    """Lint the templates and address of a check. ``at`` is the mapping with the ``http``, ``tcp`` or ``command`` key."""
     for place, text in _texts(check, at):
         lint_template(text, at=place, known=known)
     if isinstance(check, HttpCheck):
@@ -26,17 +26,20 @@ def lint_check(check: Check, *, at: At, known: TemplateValues) -> None:
 
 
 def lint_url(url: str, *, at: At) -> None:
+    """Report a URL that starts with neither ``http://``, ``https://`` nor a template."""
     if not url.startswith(_ADDRESSES):
         hint = f"write http://{url.rsplit('://', maxsplit=1)[-1]}"
         at.say("MC126", f"{url!r} does not start with http:// or https://", hint=hint)
 
 
 def lint_template(text: str, *, at: At, known: TemplateValues) -> None:
+    """Report a malformed or unknown ``${…}`` template in a string."""
     if "${" in text and (found := template_problem(text, known)) is not None:
         at.say("MC116", found[0], hint=found[1])
 
 
 def _texts(check: Check, at: At) -> Iterator[tuple[At, str]]:
+    """Yield the location and text of each string in a check that may contain templates."""
     match check:
         case HttpCheck():
             yield at.below("http", "url"), check.url

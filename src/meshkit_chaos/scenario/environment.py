@@ -1,10 +1,12 @@
-"""What an environment document says: members, how they start, how their readiness, roles and metrics are read.
+"""The frozen contents of an environment file: its members, how they start, and how they are observed.
 
-Texts may hold templates, filled in at deployment: ``${member.name}``, ``${member.index}`` (from 1), ``${member.host}``,
-``${member.dir}``, ``${member.port.NAME}``, ``${environment.dir}`` (the document's own folder), ``${var.NAME}``,
-``${joined.NAME}``, ``${secret.NAME}``, ``${client.NAME.host}``, ``${client.NAME.port.PORT}``, the same of a ``dependency``,
-``${certificate.FILE}``, and as a program ``${binary.NAME}``. A secret is only ever a reference here: its value is read where it
-is used, and stands in no document, state or record.
+Strings may contain templates, which are expanded at deployment: ``${member.name}``, ``${member.index}`` (from 1),
+``${member.host}``, ``${member.dir}``, ``${member.port.NAME}``, ``${environment.dir}`` (the file's directory), ``${var.NAME}``,
+``${joined.NAME}``, ``${secret.NAME}``, ``${client.NAME.host}``, ``${client.NAME.port.PORT}``, the same two for a
+``dependency``, ``${certificate.FILE}``, and ``${binary.NAME}`` as a program.
+
+Secrets are only references here. Their values are read when they are used, and never appear in a YAML file, state file or
+record.
 """
 
 from __future__ import annotations
@@ -23,16 +25,16 @@ from meshkit_chaos.slo.codec import convert
 Settings = TypeVar("Settings", bound=Struct)
 Backend = Literal["auto", "userspace", "netem"]
 OwnClock = Literal["", "wall", "all"]
-"""Which clocks of a member can be moved: none, the one that tells the time of day, or the monotonic one with it."""
+"""Which of a member's clocks a fault can change: none, the wall clock, or the wall and monotonic clocks."""
 Demand = Literal["required", "embeds-interpreter", "any"]
-"""What is demanded of a binary: native code; that, or a program with its interpreter inside; or nothing."""
+"""Which binaries are accepted: only native code, also programs with a bundled interpreter, or any file."""
 
 
 class MemberDescription(Struct, frozen=True, kw_only=True):
-    """One member: an argument list (never a shell), environment variables, and the names of the ports it needs.
+    """The configuration of one member: its command (no shell), environment variables and port names.
 
-    ``files``: what is written below its folder when it is deployed, by path. ``user``: as whom it runs; empty: as we do.
-    Of an attached mesh: ``host``, where it is reached, and ``numbers``, its ports as they are.
+    ``files`` are written into its directory at deployment, keyed by path. ``user`` is the user that it runs as; empty means the
+    current user. In an attached environment, ``host`` is its address and ``numbers`` are its port numbers.
     """
 
     name: str
@@ -46,7 +48,10 @@ class MemberDescription(Struct, frozen=True, kw_only=True):
 
 
 class Joined(Struct, frozen=True, kw_only=True):
-    """A text made of one item a member: how one member is told of all (``--initial-cluster``), or of those in ``of``."""
+    """A string that joins one templated item per member, such as etcd's ``--initial-cluster``.
+
+    ``of`` limits it to the named members.
+    """
 
     item: str
     separator: str = ","
@@ -54,14 +59,17 @@ class Joined(Struct, frozen=True, kw_only=True):
 
 
 class Ready(Struct, frozen=True, kw_only=True):
-    """A member is ready when the check holds; deployment fails after ``within``."""
+    """The check that shows a member is ready. Deployment fails if it does not succeed in ``within``."""
 
     check: Check
     within: Duration = Duration(20 * 10**9)
 
 
 class Drain(Struct, frozen=True, kw_only=True):
-    """What a member is asked before it ends in good order, and what holds once it is drained (None: the answer is enough)."""
+    """The request that drains a member before a graceful stop, and the check that draining has finished.
+
+    If ``until`` is None, a successful response to the request is enough.
+    """
 
     check: Check
     until: Check | None = None
@@ -69,10 +77,11 @@ class Drain(Struct, frozen=True, kw_only=True):
 
 
 class Metrics(Struct, frozen=True, kw_only=True):
-    """Where each member exports Prometheus text, or the server that scrapes them (``external``; ``url`` is empty then).
+    """The source of the members' metrics: a URL to scrape on each member, or an ``external`` server.
 
-    ``names``: metric names known to be there, for lint (empty: not known). ``exposition``: a saved page for the same, relative
-    to the document. ``job``: the members' ``job`` label where no server adds one; empty means the environment's name.
+    ``url`` is empty if ``external`` is set. For lint, ``names`` lists the known metric names (empty if unknown), and
+    ``exposition`` is a saved metrics page, relative to the environment file. ``job`` is the members' ``job`` label if no server
+    adds one; empty means the environment's name.
     """
 
     url: str
@@ -85,9 +94,9 @@ class Metrics(Struct, frozen=True, kw_only=True):
 
 
 class LeaseTerms(Struct, frozen=True, kw_only=True):
-    """A leader leads for ``lasting`` once it took the lease, and renews it whenever ``renewed`` has passed.
+    """A simulated leader's lease, which is valid for ``lasting`` and is renewed at the interval ``renewed``.
 
-    ``store``: the dependency that it stands in; empty where the members keep it among themselves.
+    ``store`` is the dependency that stores the lease, or empty if the members grant it themselves.
     """
 
     lasting: Duration
@@ -96,7 +105,7 @@ class LeaseTerms(Struct, frozen=True, kw_only=True):
 
 
 class SimulatedMesh(Struct, frozen=True, kw_only=True):
-    """How the simulated mesh behaves, in virtual time. With a ``lease``, ``election`` begins when the lease has ended."""
+    """The timing of a simulated system, in virtual time. With a ``lease``, ``election`` starts when it expires."""
 
     election: Duration = Duration(1500 * 10**6)
     rejoin: Duration = Duration(200 * 10**6)
@@ -104,34 +113,41 @@ class SimulatedMesh(Struct, frozen=True, kw_only=True):
 
 
 class Network(Struct, frozen=True, kw_only=True):
-    """Each member in a network namespace of its own. ``mtu``: of every link, in bytes. ``backend``: what shapes them."""
+    """Settings for an isolated network, in which each member has its own network namespace.
+
+    ``mtu`` applies to every link, in bytes. ``backend`` is the mechanism that injects network faults.
+    """
 
     mtu: int = 1500
     backend: Backend = "auto"
 
 
 class SecretSource(Struct, frozen=True, kw_only=True):
-    """Where a secret's value is read: exactly one of an environment variable and a file (relative to the document)."""
+    """The source of a secret: either an environment variable, or a file relative to the environment file."""
 
     env: str | None = None
     file: str | None = None
 
 
 OF_BINARY: Final = re.compile(r"\$\{binary\.([^{}$\s]*)\}")
-"""An argument that names a binary of the environment."""
+"""Matches a ``${binary.NAME}`` template, and captures the name."""
 
 
 class LeverCommand(Struct, frozen=True, kw_only=True):
-    """What pulls one lever of an attached mesh: an argument list, and the lever that undoes it (None for an undo itself)."""
+    """The command for one action in an attached environment, and the action that undoes it.
+
+    ``undo_with`` is None for an action that is itself an undo.
+    """
 
     do: tuple[str, ...]
     undo_with: LeverName | None = None
 
 
 class NamedLeverDescription(Struct, frozen=True, kw_only=True):
-    """A lever of the operator's own. ``check`` holds while it is in force; without ``undo``, once it is done.
+    """A custom action that the user defines with commands.
 
-    ``simulated``: what a simulated mesh, which runs no command, does instead.
+    ``check`` succeeds while the action is in effect or, without ``undo``, once it is complete. ``simulated`` is its effect in a
+    simulated environment, which runs no commands.
     """
 
     do: tuple[str, ...]
@@ -142,10 +158,10 @@ class NamedLeverDescription(Struct, frozen=True, kw_only=True):
 
 
 class AnsweredCheck(Struct, frozen=True, kw_only=True):
-    """A question about a member that has three answers: yes, no, and that it could not be told.
+    """A check of a member's state, whose result is yes, no or unknown.
 
-    Of a command: with ``prints`` it must end with status 0, and its first line decides; without, 0 is yes and 1 is no. Whatever
-    else it does tells nothing. An HTTP or TCP check that does not hold is a no.
+    With ``prints``, a command must exit with code 0 and its first line of output decides. Without it, exit code 0 means yes and
+    1 means no. Anything else is unknown. A failed HTTP or TCP check means no.
     """
 
     check: Check
@@ -153,7 +169,10 @@ class AnsweredCheck(Struct, frozen=True, kw_only=True):
 
 
 class Observe(Struct, frozen=True, kw_only=True):
-    """How a member of an attached mesh is seen. The last three are argument lists whose first line of output counts."""
+    """The checks and commands that observe a member's state in an attached environment.
+
+    ``identity``, ``binary`` and ``configuration`` are commands whose first line of output is the result.
+    """
 
     up: AnsweredCheck
     paused: AnsweredCheck | None = None
@@ -163,10 +182,10 @@ class Observe(Struct, frozen=True, kw_only=True):
 
 
 class BinaryDescription(Struct, frozen=True, kw_only=True):
-    """An executable that members are. Paths are relative to the document; ``build`` is empty where nothing is built.
+    """An executable that members run, and how to build and verify it.
 
-    ``runtime``: the runtime identifier it must be for (empty: the machine's).
-    ``digest``: the SHA-256 it must have (empty: any).
+    Paths are relative to the environment file. ``build`` is empty if nothing is built. ``runtime`` is the required runtime
+    identifier (empty: this machine's). ``digest`` is the required SHA-256 (empty: any).
     """
 
     name: str
@@ -183,9 +202,9 @@ class BinaryDescription(Struct, frozen=True, kw_only=True):
 
 
 class ClientDescription(Struct, frozen=True, kw_only=True):
-    """A program that is deployed with the mesh and uses it: it is scraped and fingerprinted, and no fault targets it.
+    """A client program that is deployed with the system under test and uses it.
 
-    ``once``: it does its work while the mesh comes up, and ends.
+    It is scraped and fingerprinted, but faults cannot target it. With ``once``, it runs during deployment and then exits.
     """
 
     name: str
@@ -199,9 +218,10 @@ class ClientDescription(Struct, frozen=True, kw_only=True):
 
 
 class DependencyDescription(Struct, frozen=True, kw_only=True):
-    """A service that the mesh needs: started before its members, watched as they are, and a target of faults by its name.
+    """A service that the system under test depends on, such as a data store.
 
-    ``command``: empty where it is only simulated.
+    It starts before the members and is monitored like them. Faults can target it by name. ``command`` is empty if it is only
+    simulated.
     """
 
     name: str
@@ -215,11 +235,15 @@ class DependencyDescription(Struct, frozen=True, kw_only=True):
 
 
 Described = MemberDescription | ClientDescription | DependencyDescription
-"""Whoever is started with a mesh."""
+"""Any program that is started with the system under test."""
 
 
 class MembershipCall(Struct, frozen=True, kw_only=True):
-    """A request about the mesh's list of members: ``url`` is of the member that is asked, ``body`` of the one it is about."""
+    """An HTTP request that reads or changes the cluster's member list.
+
+    Templates in ``url`` refer to the member that receives the request, and those in ``body`` to the member that joins or
+    leaves.
+    """
 
     url: str
     method: str = "POST"
@@ -227,10 +251,10 @@ class MembershipCall(Struct, frozen=True, kw_only=True):
 
 
 class MembershipList(Struct, frozen=True, kw_only=True):
-    """The list, and how a member is found in it.
+    """The request for the cluster's member list, and how to find a member in the response.
 
-    ``entries``: where it stands in the answer; ``id``: what an entry is named by; ``key`` and ``equals``: what an entry holds
-    that no other member's does, also before the member was ever started.
+    ``entries`` is the path of the list, and ``id`` is the field with an entry's id. A member's entry is the one whose ``key``
+    field has the value ``equals``, even before that member has started.
     """
 
     call: MembershipCall
@@ -241,9 +265,10 @@ class MembershipList(Struct, frozen=True, kw_only=True):
 
 
 class MembershipDescription(Struct, frozen=True, kw_only=True):
-    """How members leave the mesh and join it: through its own interface, asked of any member that is up.
+    """The API requests that remove a member from the cluster and add it again. Any running member can serve them.
 
-    ``remove`` may hold ``${member.id}``, from the list. ``env``: what a member that joins is started with besides.
+    ``remove`` may contain ``${member.id}``, which comes from the member list. ``env`` holds extra environment variables for a
+    joining member.
     """
 
     list: MembershipList
@@ -254,15 +279,16 @@ class MembershipDescription(Struct, frozen=True, kw_only=True):
 
 
 class EnvironmentDescription(Struct, frozen=True, kw_only=True):
-    """A whole document. ``class_name`` is the explicit name of the environment class (runs of one class are comparable).
+    """The frozen contents of an environment file.
 
-    ``tls``: whom to trust and what to show where members are asked by HTTPS.
-    In a record and in a state file, ``vars`` are those that were in force; ``given`` names the ones that ``--var`` had set.
-    ``lease``: the one that whoever breaks something there must hold, in the shared history (empty: none).
-    ``disk``: bytes that each member has on a file system of its own; 0 where it has none.
-    ``clock``: which clocks the members have of their own.
-    ``lever_lag``: how long after a lever's command was given up what it asked for may still happen.
-    ``settings``: what only its kind reads, as plain data, so that a new kind changes no record's format.
+    * ``class_name``: the environment class. Runs of the same class are comparable.
+    * ``tls``: the trusted authorities and the client certificate for HTTPS requests to members.
+    * ``vars``: in a record or state file, the values that were in effect. ``given`` names those set with ``--var``.
+    * ``lease``: the lease in the shared history that a run must hold (empty: none).
+    * ``disk``: the size in bytes of each member's own file system (0: none).
+    * ``clock``: which clocks each member has of its own.
+    * ``lever_lag``: how long after an action timed out its effect may still occur.
+    * ``settings``: kind-specific settings as plain data, so that a new kind does not change the record format.
     """
 
     path: str
@@ -301,56 +327,55 @@ class EnvironmentDescription(Struct, frozen=True, kw_only=True):
     settings: dict[str, Any] = {}
 
     def settings_as(self, form: type[Settings]) -> Settings:
-        """``settings`` as the value that its kind stored there."""
+        """Return the kind-specific ``settings``, converted to their type."""
         return cast(Settings, convert(self.settings, form))
 
     @property
     def everyone(self) -> tuple[Described, ...]:
-        """All that are started: members, clients and dependencies."""
+        """All members, clients and dependencies."""
         return (*self.members, *self.others)
 
     @property
     def others(self) -> tuple[ClientDescription | DependencyDescription, ...]:
-        """Those who are started with the members."""
+        """The clients and dependencies."""
         return (*self.clients, *self.dependencies)
 
     @property
     def lasting_clients(self) -> tuple[str, ...]:
-        """The names of those that stay for as long as the mesh does."""
+        """The names of the clients that run for as long as the system does."""
         return tuple(client.name for client in self.clients if not client.once)
 
     @property
     def services(self) -> tuple[str, ...]:
-        """The names of its dependencies."""
         return tuple(dependency.name for dependency in self.dependencies)
 
     @property
     def ends_within(self) -> Duration:
-        """How long an orderly end may take: to take the request to drain, to be done with it, and to end."""
+        """The longest time that a graceful stop may take: the drain request, the drain itself, and the exit."""
         return self.stop_within + (self.drain.within * 2 if self.drain is not None else Duration(0))
 
     def ready_of(self, name: str) -> Ready | None:
-        """When somebody who is started with the mesh is ready: a dependency and a client by what they say themselves."""
+        """Return the readiness check of a member, client or dependency. Clients and dependencies have their own."""
         return next((other.ready for other in self.others if other.name == name), self.ready)
 
     @property
     def longest_lever(self) -> Duration:
-        """The longest time that a lever of the operator's own may take."""
+        """The longest timeout among the custom actions."""
         return max((lever.within for lever in self.named_levers.values()), default=Duration(0))
 
     @property
     def slowest_act(self) -> Duration:
-        """How long anything that is done to a target here may take, besides the commands of an attached mesh."""
+        """The longest time that any action on a target may take, excluding an attached environment's commands."""
         return self.ends_within + self.longest_lever + self.longest_ready
 
     @property
     def longest_ready(self) -> Duration:
-        """The longest time that a fault's target may take to get ready."""
+        """The longest time that a member or dependency may take to become ready."""
         those = (self.ready, *(dependency.ready for dependency in self.dependencies))
         return max((ready.within for ready in those if ready is not None), default=Duration(0))
 
 
 def binary_of(command: tuple[str, ...]) -> str:
-    """The binary that a command runs; empty where it runs another program."""
+    """Return the name of the ``${binary.NAME}`` that a command runs, or an empty string for any other program."""
     found = OF_BINARY.fullmatch(command[0]) if command else None
     return found[1] if found is not None else ""

@@ -1,7 +1,6 @@
-"""What a target exports, and whether queries fit it: metric names, label names, label values.
+"""Lint of PromQL queries against the series that a target exports: metric names, label names and label values.
 
-Takes the series of a page (saved, or fetched by whoever calls) and the facts of a query; adds findings. A name that is not
-there is an error; a value that is not there now may come later, so it is a warning.
+An unknown name is an error. An unknown value is only a warning, because it may appear later.
 """
 
 from __future__ import annotations
@@ -17,19 +16,23 @@ from meshkit_chaos.promql.syntax import Aggregation, walk
 from meshkit_chaos.scenario.findings import At
 
 _ADDED: Final = frozenset({"instance", "member", "job"})
-"""Labels that whoever scrapes adds."""
+"""The labels that the scraper adds to every series."""
 _MOST_SHOWN: Final = 8
 _Series = tuple[dict[str, str], ...]
 
 
 class Exported(Struct, frozen=True, kw_only=True):
-    """``series``: the label sets (without the name) of each metric. ``where``: the page, for messages."""
+    """The series on a target's metrics page.
+
+    ``series`` maps each metric name to its label sets, without ``__name__``. ``where`` names the page in messages.
+    """
 
     where: str
     series: Mapping[str, _Series]
 
     @classmethod
     def of(cls, labels: Iterable[Labels], *, where: str) -> Exported:
+        """Group the label sets of a metrics page by metric name."""
         found: dict[str, list[dict[str, str]]] = {}
         for pairs in labels:
             own = dict(pairs)
@@ -37,12 +40,17 @@ class Exported(Struct, frozen=True, kw_only=True):
         return cls(where=where, series={name: tuple(several) for name, several in found.items()})
 
     def label_names(self, metrics: Iterable[str]) -> frozenset[str]:
+        """Return the label names that a query can use on these metrics, including those that the scraper adds."""
         own = frozenset(name for metric in metrics for labels in self.series.get(metric, ()) for name in labels)
         return own | _ADDED | {f"exported_{name}" for name in own & _ADDED}
 
 
 def lint_exported(query: Query, exported: Exported, *, known: frozenset[str], by_server: bool = False, at: At) -> None:
-    """``known``: metrics that exist without being exported (``up``). ``by_server``: a Prometheus may add any target label."""
+    """Report metrics, labels and label values in a query that the target does not export.
+
+    ``known`` lists metrics that exist without being exported, such as ``up``. ``by_server`` means that a Prometheus server may
+    add any target label.
+    """
     for selector in query.selectors:
         if not selector.metric or selector.metric in known:
             continue
@@ -60,7 +68,7 @@ def lint_exported(query: Query, exported: Exported, *, known: frozenset[str], by
 def _lint_matcher(
     matcher: Matcher, selector: Selector, exported: Exported, left: _Series, *, by_server: bool, at: At
 ) -> _Series:
-    """Report a matcher that selects none of the series that earlier matchers have ``left``. Returns what is left now."""
+    """Report a label matcher that selects none of the ``remaining`` series, and return the series that still match."""
     everything, names = exported.series[selector.metric], exported.label_names([selector.metric])
     if matcher.name != "__name__" and matcher.name not in names:
         message = f"{selector.metric} has no label {matcher.name!r} in {exported.where}"
@@ -81,6 +89,7 @@ def _lint_matcher(
 
 
 def _lint_groups(query: Query, exported: Exported, *, known: frozenset[str], at: At) -> None:
+    """Warn about ``by (…)`` labels that none of the query's series has."""
     metrics = [name for name in query.metric_names if name in exported.series]
     if not metrics or set(query.metric_names) & known:
         return
@@ -93,5 +102,6 @@ def _lint_groups(query: Query, exported: Exported, *, known: frozenset[str], at:
 
 
 def _near(at: At, name: str, known: Iterable[str]) -> str:
+    """Return a hint with the closest known name, or else a list of the available names."""
     names = sorted(known)
     return at.meant(name, names) or f"available: {', '.join(names[:_MOST_SHOWN]) or 'none'}"

@@ -1,7 +1,7 @@
-"""The grammar of ``chaos-scenarios.yaml``, version 1: which keys stand where, and what each means.
+"""The schema of ``chaos-scenarios.yaml``, version 1.
 
-Takes plain values; gives models that mirror the document, with defaults still open. Refuses what is not in the grammar. The
-descriptions are the source of the JSON Schema and of the reference.
+The models mirror the file, apply no defaults and reject unknown keys. Their descriptions are the source of the JSON Schema and
+the reference.
 """
 
 from __future__ import annotations
@@ -204,6 +204,7 @@ class RevertText(Strict):
 
 
 def _as_list(value: object) -> object:
+    """Wrap a single mapping in a list, and return any other value unchanged."""
     return [value] if isinstance(value, dict) else value
 
 
@@ -355,6 +356,7 @@ class DefaultsText(Strict):
         "owner", "severity", "tags", "modules", "steady_state", "guard_rails", "rollback", "spread", "repeats",
         "blast_radius",
     )  # fmt: skip
+    """The scenario keys that can be set under ``defaults``."""
 
 
 class ScenarioText(DefaultsText):
@@ -379,7 +381,7 @@ class ScenarioText(DefaultsText):
 
 
 class ScenariosText(Strict):
-    """The whole document."""
+    """A scenario file: indicators, defaults and scenarios."""
 
     version: Version = needed("The version of the file format: 1.")
     environment: Line | None = key("The environment file, relative to this file.", examples=["etcd-lab.yaml"])

@@ -1,4 +1,4 @@
-"""How a check of a member is written: ``http:``, ``tcp:`` or ``command:``. Both documents use it."""
+"""The YAML schema of an ``http``, ``tcp`` or ``command`` check, as used in scenario and environment files."""
 
 from __future__ import annotations
 
@@ -18,6 +18,7 @@ _HALF_A_BYTE: Final = re.compile(r"\\x(?![0-9a-fA-F]{2}).{0,2}", re.DOTALL)
 
 
 def _argument_list(value: Any) -> tuple[str, ...]:
+    """Validate a command as a non-empty list of strings. Raises PydanticCustomError otherwise."""
     if isinstance(value, str):
         words = value.split()
         hint = f"write [{', '.join(map(list_item, words))}]"
@@ -73,6 +74,7 @@ class HttpText(Strict):
 
     @model_validator(mode="after")
     def _compares_something(self) -> HttpText:
+        """Reject a comparison without ``path``, and ``equals`` together with ``equals_path``."""
         if self.path is None and (self.equals is not None or self.equals_path is not None):
             raise PydanticCustomError("missing_one", "{said}", {"said": "a comparison needs 'path'", "hint": ""})
         if self.equals is not None and self.equals_path is not None:
@@ -115,6 +117,7 @@ class TcpText(Strict):
 
     @model_validator(mode="after")
     def _expects_something(self) -> TcpText:
+        """Reject settings with which every response would match."""
         if self.expect == "" or self.until == "":
             name = "expect" if self.expect == "" else "until"
             said = f"{name!r} is empty, so every response would match"
@@ -129,6 +132,7 @@ class TcpText(Strict):
 
     @model_validator(mode="after")
     def _has_whole_bytes(self) -> TcpText:
+        """With ``binary``, reject a byte escape that does not have two hexadecimal digits."""
         texts = {"send": self.send, "expect": self.expect, "until": self.until} if self.binary else {}
         for name, text in texts.items():
             if half := _HALF_A_BYTE.search(text or ""):
@@ -162,6 +166,7 @@ class CheckText(Strict):
         raise PydanticCustomError("missing_one", "{said}", {"said": said, "hint": ""})
 
     def value(self) -> Check:
+        """Convert to the frozen HTTP, TCP or command check."""
         if self.http is not None:
             return self.http.value()
         if self.tcp is not None:

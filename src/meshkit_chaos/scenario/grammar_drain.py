@@ -1,4 +1,4 @@
-"""The grammar of ``drain:`` in an environment document: what a member is asked before it ends in good order."""
+"""The YAML schema of an environment's ``drain`` key: the request that drains a member before a graceful stop."""
 
 from __future__ import annotations
 

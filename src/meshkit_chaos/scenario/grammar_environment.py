@@ -1,7 +1,4 @@
-"""The grammar of an environment document, version 1: the members of a mesh and how they are read, of any kind.
-
-Takes plain values; gives models that mirror the document. Refuses what is not in the grammar.
-"""
+"""The schema of the keys that environment files of every kind share, version 1."""
 
 from __future__ import annotations
 
@@ -48,10 +45,12 @@ class MemberText(Strict):
 
 
 def _members_form(value: Any) -> str | None:
+    """Return the union tag for a ``members`` value (a count or a list), or None if it is neither."""
     return TAG_MARK + ("counted" if isinstance(value, dict) else "listed") if isinstance(value, dict | list) else None
 
 
 def _member_form(value: Any) -> str | None:
+    """Return the union tag for one listed member (a name or a mapping), or None if it is neither."""
     return TAG_MARK + ("name" if isinstance(value, str) else "member") if isinstance(value, dict | str) else None
 
 
@@ -99,7 +98,7 @@ class SecretText(Strict):
 
 
 class EnvironmentText(Strict):
-    """The keys that every kind has. Each kind adds its own in a subclass."""
+    """The keys that environment files of every kind have. Each kind adds its own in a subclass."""
 
     version: Version = needed("The version of the file format: 1.")
     name: Identifier = needed("The name of the environment.", examples=["etcd-lab"])
@@ -167,9 +166,10 @@ OfKind = TypeVar("OfKind", bound=EnvironmentText)
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class KindDocument(Generic[OfKind]):
-    """How the document of one kind is read. ``summary`` says in the reference what its members are.
+    """The schema, builder and linter for the environment files of one kind.
 
-    ``build`` gets what all kinds have, still without members, and completes it. ``lint`` tells what is wrong with the result.
+    ``summary`` describes the kind in the reference. ``build`` completes the description that all kinds share, which has no
+    members yet. ``lint`` reports problems in the result.
     """
 
     summary: str

@@ -1,4 +1,4 @@
-"""The lease of a simulated mesh's leader, as environments and worlds write it: ``{for: 8s, renewed: 5s, in: store}``."""
+"""The YAML schema and lint rule for a simulated leader lease: ``{for: 8s, renewed: 5s, in: store}``."""
 
 from __future__ import annotations
 
@@ -16,6 +16,7 @@ from meshkit_chaos.slo import Duration
 
 
 def _renewed_in_time(renewed: Duration, beside: dict[str, Any]) -> Duration:
+    """Reject a renewal interval that is not shorter than the lease."""
     lasting = beside.get("lasting")
     if lasting is not None and renewed >= lasting:
         said = f"the lease lasts {lasting} and is renewed only after {renewed}, so it would expire first"
@@ -39,12 +40,11 @@ class LeaseText(Strict):
     )
 
     def value(self) -> LeaseTerms:
-        """As a frozen value."""
         return filled(LeaseTerms, self, lasting=self.lasting, renewed=self.renewed)
 
 
 def lint_lease(lease: LeaseTerms | None, services: tuple[str, ...], *, at: At) -> None:
-    """It stands in something that is there."""
+    """Report a leader lease that is stored in an unknown dependency."""
     if lease is not None and lease.store and lease.store not in services:
         hint = at.meant(lease.store, services) or f"dependencies: {', '.join(services) or 'none'}"
         at.below("in").say("MC110", f"there is no dependency {lease.store!r}", hint=hint)

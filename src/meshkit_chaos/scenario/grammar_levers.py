@@ -1,7 +1,4 @@
-"""The grammar of ``named_levers:`` in an environment document: what only the operator knows how to do to a member.
-
-Takes plain values; gives models that mirror the document. Refuses what is not in the grammar.
-"""
+"""The YAML schema of an environment's ``named_levers``: custom actions that the user defines with commands."""
 
 from __future__ import annotations
 

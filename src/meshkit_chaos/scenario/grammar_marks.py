@@ -1,6 +1,6 @@
-"""What the type of a key may be annotated with: limits, functions that read a value, and the tags of a union.
+"""Annotations for the types of YAML keys: limits, validators and union tags.
 
-The names and their meanings are pydantic's. Each mark changes the schema that pydantic-core validates by (``grammar_model``).
+Most of them mirror pydantic's classes of the same name. Each one changes the schema that pydantic-core validates with.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ Method = TypeVar("Method", bound=Callable[..., Any])
 
 
 class Field(Struct, frozen=True, kw_only=True):
-    """Limits: of a number, of the items of a list or mapping, of a text."""
+    """An annotation that limits a number's range, a collection's length, or a string's length and pattern."""
 
     ge: int | None = None
     le: int | None = None
@@ -24,38 +24,41 @@ class Field(Struct, frozen=True, kw_only=True):
 
 
 class PlainValidator(Struct, frozen=True):
-    """Reads what YAML gave, in place of the type's own check."""
+    """An annotation whose function parses the raw YAML value, instead of the type's own validation."""
 
     read: Callable[[Any], Any]
 
 
 class BeforeValidator(Struct, frozen=True):
-    """Changes or refuses what YAML gave before the type is checked. Editors are told the wider type, where there is one."""
+    """An annotation whose function converts or rejects the raw YAML value before its type is validated.
+
+    ``json_schema_input_type`` is the wider type that editors should accept, if there is one.
+    """
 
     read: Callable[[Any], Any]
     json_schema_input_type: Any = None
 
 
 class AfterValidator(Struct, frozen=True):
-    """Changes or refuses a value of the right type."""
+    """An annotation whose function converts or rejects a value after its type was validated."""
 
     read: Callable[[Any], Any]
 
 
 class BesideValidator(Struct, frozen=True):
-    """The same, knowing the keys that are declared before it and were admitted."""
+    """Like ``AfterValidator``, but the function also receives the valid keys that are declared earlier."""
 
     read: Callable[[Any, dict[str, Any]], Any]
 
 
 class Tag(Struct, frozen=True):
-    """Names one form of a union."""
+    """An annotation that names one variant of a tagged union."""
 
     tag: str
 
 
 class Discriminator(Struct, frozen=True):
-    """Chooses the form of a union by its tag; where it gives None, the value is refused with the message."""
+    """An annotation whose function picks a union variant by tag. If it returns None, the value is rejected."""
 
     choose: Callable[[Any], str | None]
     custom_error_type: str
@@ -63,20 +66,21 @@ class Discriminator(Struct, frozen=True):
 
 
 KIND = "x-kind"
-"""Where a schema says what kind of value it is, among titles that only repeat the names of keys."""
+"""The schema key for a value's type name, kept apart from generated titles, which only repeat key names."""
 
 
 class Looks:
-    """What a kind of value looks like as JSON Schema."""
+    """An annotation that gives a custom value type its title and JSON Schema."""
 
     def __init__(self, title: str, **schema: Any) -> None:
         self.schema = {KIND: title, **schema}
 
 
 def model_validator(*, mode: Literal["after"]) -> Callable[[Method], Method]:
-    """Marks a method that checks a mapping as a whole, once all its keys were admitted. It returns ``self``."""
+    """Mark a method that validates a whole mapping after all its keys are valid. The method returns ``self``."""
 
     def marked(method: Method) -> Method:
+        """Flag the method as a model validator."""
         vars(method)["validates"] = mode
         return method
 

@@ -1,7 +1,4 @@
-"""The grammar of ``membership:`` in an environment document: how members leave a mesh and join it, through its own interface.
-
-Takes plain values; gives models that mirror the document. Refuses what is not in the grammar.
-"""
+"""The YAML schema of an environment's ``membership`` key: the API requests that remove and add members."""
 
 from __future__ import annotations
 

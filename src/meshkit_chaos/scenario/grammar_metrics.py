@@ -1,4 +1,4 @@
-"""The grammar of ``metrics:`` in an environment document: own scraping, a Prometheus or its kin, or Grafana before one."""
+"""The YAML schema of an environment's ``metrics`` key: direct scraping, a Prometheus server, or Grafana."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from meshkit_chaos.scenario.metric_sources import Access, ExternalMetrics, Flavo
 
 
 def exactly_one(text: Strict, names: tuple[str, ...]) -> None:
-    """Refuse a mapping that has none of some keys, or several. Raises PydanticCustomError."""
+    """Raise PydanticCustomError unless exactly one of the named keys is set."""
     given = [name for name in names if getattr(text, name) is not None]
     if len(given) != 1:
         said = f"expected one of {', '.join(names[:-1])} and {names[-1]}, got {' and '.join(given) or 'none of them'}"

@@ -1,7 +1,7 @@
-"""A mapping of a document as a class: its keys are annotated attributes, and pydantic-core validates by them.
+"""A lightweight replacement for pydantic's ``BaseModel``, which validates YAML mappings with pydantic-core.
 
-pydantic's ``BaseModel`` does the same, but importing it and letting it inspect the grammar would be two fifths of ``lint``.
-Here a class costs nothing until a document needs it, and pydantic itself is only imported to write JSON Schema.
+Importing ``BaseModel`` and letting it inspect all models would take two fifths of the run time of ``lint``. Here, a model costs
+nothing until a file needs it, and pydantic itself is imported only to generate JSON Schema.
 """
 
 from __future__ import annotations
@@ -24,7 +24,10 @@ _PLAIN: Final = (str, int, float, bool)
 
 
 class KeyInfo(Struct, frozen=True, kw_only=True):
-    """What ``key`` or ``needed`` says of a key. ``json_schema_extra``: more for its JSON Schema, or a function that adds it."""
+    """The declaration of one YAML key, as returned by ``optional_key`` or ``required_key``.
+
+    ``json_schema_extra`` holds additions to the key's JSON Schema, or a function that adds them.
+    """
 
     required: bool
     description: str
@@ -33,16 +36,17 @@ class KeyInfo(Struct, frozen=True, kw_only=True):
     json_schema_extra: dict[str, Any] | Callable[[dict[str, Any]], None] | None = None
 
 
-class Strict(ABC):  # only its subclasses have keys
-    """A mapping of a document: nothing is converted, nothing unknown is let through, nothing changes afterwards."""
+class Strict(ABC):  # only subclasses have keys
+    """The base class of immutable models of YAML mappings. It converts no types and rejects unknown keys."""
 
-    # pydantic-core fills these
+    # pydantic-core sets these attributes.
     __slots__ = ("__dict__", "__pydantic_extra__", "__pydantic_fields_set__", "__pydantic_private__")
     __pydantic_fields_set__: set[str]
     model_fields: ClassVar[dict[str, KeyInfo]] = {}
-    model_config: ClassVar[dict[str, Any]] = {"extra": "forbid"}  # the writer of JSON Schema asks for it
+    model_config: ClassVar[dict[str, Any]] = {"extra": "forbid"}  # read by the JSON Schema generator
 
     def __init_subclass__(cls) -> None:
+        """Collect the subclass's key declarations in ``model_fields``."""
         cls.model_fields = {name: found for name, found in _attributes(cls).items() if isinstance(found, KeyInfo)}
 
     def __init__(self, **written: Any) -> None:
@@ -56,17 +60,17 @@ class Strict(ABC):  # only its subclasses have keys
 
     @classmethod
     def model_validate(cls, data: object) -> Self:
-        """Raises ValidationError with all that is wrong."""
+        """Validate plain data and return a model instance. Raises ValidationError with all problems."""
         text: Self = _validator(cls).validate_python(data)
         return text
 
     @property
     def model_fields_set(self) -> set[str]:
-        """The keys that were written."""
+        """The keys that the file sets explicitly."""
         return self.__pydantic_fields_set__
 
     def model_copy(self, *, update: Mapping[str, Any]) -> Self:
-        """The same with other values for some keys, which are not checked."""
+        """Return a copy with some values replaced. The new values are not validated."""
         text = object.__new__(type(self))
         vars(text).update(vars(self), **update)
         object.__setattr__(text, "__pydantic_fields_set__", self.model_fields_set | update.keys())
@@ -74,41 +78,44 @@ class Strict(ABC):  # only its subclasses have keys
 
 
 def annotation_of(model: type[Strict], name: str) -> Any:
-    """The type of a key, with its marks."""
+    """Return the resolved type of a model's key, including its ``Annotated`` metadata."""
     owner = next(one for one in model.__mro__ if name in vars(one))
     written = owner.__annotations__[name]
     return _resolved(written, owner.__module__) if isinstance(written, str) else written
 
 
 def schema_of(annotation: Any) -> CoreSchema:
-    """What pydantic-core validates a type by, and pydantic writes its JSON Schema from."""
+    """Build the pydantic-core schema of a type, which is used for validation and to generate JSON Schema."""
     schemas = _Schemas()
     return core.definitions_schema(schemas.of(annotation), list(schemas.models.values()))
 
 
 @cache
 def _resolved(annotation: str, module: str) -> Any:
-    # As `typing.get_type_hints` does it, which would compile and walk `Span | None` anew for each of a hundred keys.
-    return eval(annotation, vars(sys.modules[module]))  # noqa: S307  # an annotation in our own source, never a document's text
+    """Evaluate a string annotation in the namespace of a module."""
+    # `typing.get_type_hints` does the same, but would compile and walk the same annotation again for each of a hundred keys.
+    return eval(annotation, vars(sys.modules[module]))  # noqa: S307  # our own source, never user input
 
 
 @cache
 def _validator(model: type) -> SchemaValidator:
+    """Return the cached pydantic-core validator of a model."""
     return SchemaValidator(schema_of(model), _CONFIG)
 
 
 def _attributes(model: type) -> dict[str, Any]:
-    """Its own and those that it inherits, in the order of their first declaration."""
+    """Return a class's own and inherited attributes, in order of first declaration."""
     return {name: found for one in reversed(model.__mro__[:-1]) for name, found in vars(one).items()}
 
 
 class _Schemas:
-    """Each mapping is defined once in ``models`` and referred to: steps hold steps."""
+    """A builder of pydantic-core schemas. Models are defined once and referenced, because they can be recursive."""
 
     def __init__(self) -> None:
         self.models: dict[str, Any] = {}
 
     def of(self, annotation: Any) -> Any:
+        """Return the pydantic-core schema of a type annotation."""
         origin, parts = get_origin(annotation), get_args(annotation)
         if origin is Annotated:
             return self._marked(parts[0], parts[1:])
@@ -125,7 +132,7 @@ class _Schemas:
         return {"type": annotation.__name__} if annotation in _PLAIN else self._mapping(annotation)
 
     def _marked(self, kind: Any, several: tuple[object, ...]) -> Any:
-        """The last mark is the outermost."""
+        """Return the schema of an ``Annotated`` type. The last item of ``metadata`` is applied outermost."""
         if not several:
             return self.of(kind)
         match several[-1]:
@@ -139,6 +146,7 @@ class _Schemas:
         return self._around(self._marked(kind, several[:-1]), several[-1])
 
     def _around(self, inner: Any, mark: object) -> Any:
+        """Wrap a schema in the validator, limits or JSON Schema that ``mark`` specifies."""
         match mark:
             case marks.Looks(schema=looks):
                 return inner | {"metadata": {"pydantic_js_functions": [lambda *_: dict(looks)]}}
@@ -153,11 +161,12 @@ class _Schemas:
         raise TypeError(f"{mark!r} is no mark of the grammar; take it from {marks.__name__}")
 
     def _mapping(self, model: Any) -> Any:
+        """Define a model's schema on first use, and return a reference to it. Raises TypeError for other types."""
         if not (isinstance(model, type) and issubclass(model, Strict)):
             raise TypeError(f"a document cannot hold a {model!r}; give the type a PlainValidator")
         name = f"{model.__module__}.{model.__qualname__}"
         if name not in self.models:
-            self.models[name] = None  # begun: a key of it may be of its own type
+            self.models[name] = None  # placeholder, because a model can contain itself
             keys = {key: self._key(annotation_of(model, key), info) for key, info in model.model_fields.items()}
             schema: Any = core.model_schema(model, core.model_fields_schema(keys, model_name=model.__name__), config=_CONFIG)
             for method in _attributes(model).values():
@@ -167,6 +176,7 @@ class _Schemas:
         return core.definition_reference_schema(name)
 
     def _key(self, annotation: Any, info: KeyInfo) -> core.ModelField:
+        """Return the pydantic-core field for one key of a model."""
         schema = self.of(annotation)
         shown = {"description": info.description} | ({"examples": info.examples} if info.examples else {})
         return core.model_field(
@@ -177,13 +187,14 @@ class _Schemas:
 
 
 def tag_of(form: Any) -> str | None:
-    """The tag of one form of a union."""
+    """Return the tag of a union variant, or None if it has none."""
     return next((mark.tag for mark in get_args(form) if isinstance(mark, marks.Tag)), None)
 
 
 def _limited(schema: Any, limits: dict[str, Any]) -> Any:
+    """Return a pydantic-core schema with range, length or pattern limits added."""
     if schema["type"] == "function-before":
         return schema | {"schema": _limited(schema["schema"], limits)}
     if schema["type"] in {"str", "int", "float", "list", "dict"}:
         return schema | limits
-    return core.chain_schema([schema, core.str_schema(**limits)])  # a text that a function has read
+    return core.chain_schema([schema, core.str_schema(**limits)])  # a string from a custom validator

@@ -1,7 +1,4 @@
-"""The grammar of an environment's binaries: where each lies, how it is built, and what it must be.
-
-Takes plain values; gives models that mirror the document. Refuses what is not in the grammar.
-"""
+"""The YAML schema of an environment's ``binaries``: the path, build command and requirements of each executable."""
 
 from __future__ import annotations
 
@@ -23,6 +20,7 @@ _RUNTIME: Final = re.compile(r"(linux|linux-musl|osx|win|freebsd)-[a-z0-9-]{2,20
 
 
 def _digest(value: Any) -> str:
+    """Return the hexadecimal digits of a SHA-256 digest. Raises PydanticCustomError if it is invalid."""
     found = _DIGEST.fullmatch(value) if isinstance(value, str) else None
     if found is None:
         said = f"{told(value)} is not a SHA-256 digest; expected 64 hexadecimal digits"
@@ -31,6 +29,7 @@ def _digest(value: Any) -> str:
 
 
 def _runtime(value: Any) -> str:
+    """Validate a runtime identifier such as ``linux-x64``. Raises PydanticCustomError if it is invalid."""
     if not isinstance(value, str) or not _RUNTIME.fullmatch(value):
         said = f"{told(value)} is not a runtime identifier; expected an operating system and an architecture"
         raise PydanticCustomError("text", "{said}", {"said": said, "hint": "write linux-x64, linux-arm64 or osx-arm64"})

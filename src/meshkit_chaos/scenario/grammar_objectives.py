@@ -1,4 +1,4 @@
-"""The grammar of ``objectives:`` in a scenario: what is demanded of an indicator."""
+"""The YAML schema of a scenario's ``objectives`` (SLOs): ``converge``, ``recover`` and ``stay``."""
 
 from __future__ import annotations
 
@@ -44,6 +44,7 @@ class _Returning(Strict):
     )
 
     def _returning(self, form: Form, indicator: str) -> Objective:
+        """Build a ``converge`` or ``recover`` objective on an indicator."""
         return filled(Objective, self, id=self.id or f"{form}-{indicator}", form=form, indicator=indicator, within=self.within)
 
 

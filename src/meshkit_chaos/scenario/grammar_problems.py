@@ -1,6 +1,6 @@
-"""What the grammar refused, as problems at the place where it is written.
+"""Conversion of pydantic validation errors into problems with a file position, a message and a hint.
 
-Takes pydantic's errors and the tree of nodes; gives Problems with the nearest valid name for misspelt keys and values.
+Hints suggest the closest valid name for a misspelt key or value.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from meshkit_chaos.scenario.yaml_positions import Node
 from meshkit_chaos.scenario.yaml_scalars import list_item
 
 _MOST_TOLD: Final = 200
-"""So many problems help an author; finding the nearest name for each of 100,000 takes seconds."""
+"""More problems would not help the author, and finding suggestions for 100,000 of them takes seconds."""
 _EXPECTED: Final = {
     "dict_type": "a mapping",
     "model_type": "a mapping",
@@ -43,7 +43,10 @@ _RULES: Final = {
 
 
 def position(root: Node, place: Place, *, of_key: bool = False) -> tuple[int, int]:
-    """Where something is written: its value, or its key. Of what is not there, the mapping or list that lacks it."""
+    """Return the position of the value, or of the key, at a key path.
+
+    If the path does not exist, return the position of the mapping or list that lacks it.
+    """
     node, key_place = _find(root, place)
     return key_place if of_key or "[key]" in place else (node.line, node.column)
 
@@ -77,12 +80,12 @@ def _as_written(text: str, node: Node) -> str:
 
 
 def refusals(error: ValidationError) -> list[ErrorDetails]:
-    """All that pydantic found. Making this list takes longer than finding it: it is made once."""
+    """Return the details of a validation error. Call this once: building the list is slower than validating."""
     return error.errors(include_url=False)
 
 
 def grammar_problems(every: Sequence[ErrorDetails], *, model: type[Strict], root: Node, path: str) -> list[Problem]:
-    """One Problem a refusal. A key that is missing because it is misspelt is told once, as misspelt."""
+    """Convert each validation error into a problem. A misspelt key is not also reported as missing."""
     errors = every[:_MOST_TOLD]
     nearest = {found["loc"]: _nearest_key(model, found["loc"], root) for found in errors if found["type"] == "extra_forbidden"}
     misspelt = {(*place[:-1], near) for place, near in nearest.items() if near is not None}
@@ -106,7 +109,7 @@ def grammar_problems(every: Sequence[ErrorDetails], *, model: type[Strict], root
 
 
 def _nearest_key(model: type[Strict], place: Place, root: Node) -> str | None:
-    """The key that was meant: one that is not written beside it already, if there is such a one."""
+    """Return the valid key that is closest to an unknown one, preferring keys that are not already set."""
     there = model_at(model, place[:-1])
     beside = _mapping_at(root.data, place[:-1])
     keys = list(fields_by_key(there)) if there is not None else []
@@ -116,11 +119,12 @@ def _nearest_key(model: type[Strict], place: Place, root: Node) -> str | None:
 
 
 def _mapping_at(data: Any, place: Place) -> Mapping[str, Any]:
+    """Return the mapping at a key path of parsed YAML, or an empty mapping if there is none."""
     for part in place:
         if isinstance(part, str) and part.startswith(TAG_MARK):
-            continue  # which form of several was read: no key of the document
+            continue  # a union tag, not a key in the file
         if isinstance(part, int) and isinstance(data, dict):
-            continue  # one where a list may stand
+            continue  # a single mapping in place of a list
         try:
             data = data[part]
         except (KeyError, IndexError, TypeError):
@@ -129,6 +133,7 @@ def _mapping_at(data: Any, place: Place) -> Mapping[str, Any]:
 
 
 def _said(found: Mapping[str, Any], *, model: type[Strict], near: str | None) -> tuple[str, str]:
+    """Return the message and hint for a pydantic validation error."""
     kind, place, context, value = found["type"], found["loc"], found.get("ctx", {}), found.get("input")
     match kind:
         case "extra_forbidden":
@@ -150,7 +155,7 @@ def _said(found: Mapping[str, Any], *, model: type[Strict], near: str | None) ->
 
 
 def _beyond(kind: str, name: str, context: Mapping[str, Any], value: object) -> tuple[str, str] | None:
-    """A limit of the grammar that was passed."""
+    """Return the message and hint for a violated length or range limit, or None for any other error."""
     match kind:
         case "too_short":
             return f"{name!r} is empty", "add at least one item"
@@ -164,12 +169,14 @@ def _beyond(kind: str, name: str, context: Mapping[str, Any], value: object) -> 
 
 
 def _instead(kind: str, value: object) -> str:
+    """Return a hint to write a value as a list or to quote it, or an empty string if neither helps."""
     if kind == "list_type" and isinstance(value, str | int | float):
         return f"write [{list_item(value) if isinstance(value, str) else str(value).lower()}]"
     return f'quote it: "{value}"' if kind == "string_type" and isinstance(value, int | float) else ""
 
 
 def _not_one_of(value: object, expected: Iterable[str]) -> tuple[str, str]:
+    """Return the message and hint for a value that is not one of the allowed choices."""
     names = list(expected)
     near = close_names(value, names) if isinstance(value, str) else []
     hint = f"did you mean {near[0]!r}?" if near else ""
@@ -177,10 +184,12 @@ def _not_one_of(value: object, expected: Iterable[str]) -> tuple[str, str]:
 
 
 def _last_key(place: Place) -> str:
+    """Return the last mapping key of a key path, ignoring list indices and union tags."""
     return next((part for part in reversed(place) if isinstance(part, str) and not part.startswith(TAG_MARK)), "document")
 
 
 def _example(model: type[Strict], place: Place) -> str:
+    """Return a hint for a missing key: an example value, or else the key's description."""
     there = model_at(model, place[:-1])
     field = fields_by_key(there).get(str(place[-1])) if there is not None else None
     if field is None:

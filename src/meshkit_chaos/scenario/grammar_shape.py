@@ -1,7 +1,4 @@
-"""Which keys a document may have at a place: the grammar, walked along the place of an error.
-
-Takes a model and a place as pydantic gives it; gives the model that stands there, or nothing.
-"""
+"""Lookup of the model, and therefore the valid keys, at the key path of a validation error."""
 
 from __future__ import annotations
 
@@ -13,10 +10,11 @@ from meshkit_chaos.scenario.grammar_model import KeyInfo, Strict, annotation_of,
 from meshkit_chaos.scenario.grammar_values import TAG_MARK
 
 Place = tuple[str | int, ...]
+"""The mapping keys and list indices that lead to a value in a YAML file."""
 
 
 def model_at(model: type[Strict], place: Place) -> type[Strict] | None:
-    """The model whose keys stand at ``place``."""
+    """Return the nested model at a key path, or None if the path does not lead to a model."""
     annotation: Any = model
     for part in place:
         annotation = _below(annotation, part)
@@ -26,11 +24,12 @@ def model_at(model: type[Strict], place: Place) -> type[Strict] | None:
 
 
 def fields_by_key(model: type[Strict]) -> dict[str, KeyInfo]:
-    """The fields of a model by the key that a document uses."""
+    """Return the fields of a model, keyed by their names in YAML."""
     return {field.alias or name: field for name, field in model.model_fields.items()}
 
 
 def _below(annotation: Any, part: str | int) -> Any:
+    """Return the type under one key, list index or union tag of an annotation, or None if there is none."""
     if isinstance(part, str) and part.startswith(TAG_MARK):
         return _tagged(annotation, part)
     for form in _alternatives(annotation):
@@ -46,7 +45,7 @@ def _below(annotation: Any, part: str | int) -> Any:
 
 
 def _alternatives(annotation: Any) -> Iterator[Any]:
-    """All that an annotation may be, without what only decorates it."""
+    """Yield each type that an annotation allows, with unions flattened and ``Annotated`` removed."""
     origin = get_origin(annotation)
     if origin is Annotated:
         yield from _alternatives(get_args(annotation)[0])
@@ -58,6 +57,7 @@ def _alternatives(annotation: Any) -> Iterator[Any]:
 
 
 def _tagged(annotation: Any, tag: str) -> Any:
+    """Return the union variant that has the given tag, or None."""
     origin = get_origin(annotation)
     if origin is Annotated:
         if tag_of(annotation) == tag:
@@ -69,4 +69,5 @@ def _tagged(annotation: Any, tag: str) -> Any:
 
 
 def _is_model(form: Any) -> bool:
+    """Return whether a type is a ``StrictModel`` subclass."""
     return isinstance(form, type) and issubclass(form, Strict)

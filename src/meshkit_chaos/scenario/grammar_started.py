@@ -1,4 +1,4 @@
-"""What the grammar says alike of everything that an environment starts: its ports, its files, and when it is ready."""
+"""The YAML schema of the keys that members, clients and dependencies share: ports, files, user and readiness."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ PORT_NUMBERS = range(1, 65_536)
 
 
 def _ports(value: Any) -> dict[str, int] | tuple[str, ...]:
-    """A list of names, or a mapping of names to the numbers that they already have."""
+    """Validate a list of port names, or a mapping from port names to numbers."""
     if isinstance(value, dict):
         for name, number in value.items():
             _refuse_port_name(name)
@@ -69,7 +69,7 @@ Files = Annotated[dict[Line, Text], Field(max_length=MOST_FILES)]
 
 
 def user_key(whose: str) -> Any:
-    """``user`` of one that is started, or of all."""
+    """Declare the optional ``user`` key. ``subject`` completes its description, as in "this member runs"."""
     return key(
         f"The user as which {whose}. Use this for servers that refuse to run as root. It applies only if meshkit-chaos runs "
         "as root. May contain variables.",

@@ -1,7 +1,7 @@
-"""The kinds of values that documents are written in, below the level of keys: durations, shares, bands, names, lines of text.
+"""Value types for YAML schemas (durations, shares, thresholds, names, strings), and functions that declare keys.
 
-Each takes what YAML gave and gives the project's own value; it refuses with what was written, what was expected and a hint.
-Each also says what it looks like as JSON Schema (draft 7) under a title that the reference uses as the name of the type.
+Each type parses a raw YAML value, or rejects it with the value, the expected form and a hint. Each also has a JSON Schema
+(draft 7), whose title is the type's name in the reference.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ IDENTIFIER: Final = re.compile(r"[a-z0-9][a-z0-9-]{0,63}")
 VARIABLE: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]{0,63}")
 _LEAST_DISK: Final = 4 * 2**20
 TAG_MARK: Final = "\0"
-"""Starts every tag of a union, so that no key of a document can be mistaken for one (documents hold no NUL)."""
+"""The prefix of every union tag. YAML files cannot contain NUL, so no key can be mistaken for a tag."""
 
 Parsed = TypeVar("Parsed", Band, Duration, Ratio, int)
 Filled = TypeVar("Filled")
@@ -40,9 +40,10 @@ def key(description: str, *, default: object = ..., examples: list[Any] | None =
 def key(
     description: str, fills: Any = None, *, default: object = None, examples: list[Any] | None = None, alias: str | None = None
 ) -> Any:
-    """An optional key. ``fills``: the value's field that takes what it says, and that has its default.
+    """Declare an optional YAML key of a model.
 
-    ``default``: what its absence means, for readers, where no field says it.
+    ``fills`` is the struct field that receives the key's value and supplies its default. ``default`` documents the default if
+    no field supplies one.
     """
     shown: dict[str, Any] = {} if default is None else {"default": as_written(default)}
     extra = Fills(fills, shown) if fills is not None else shown
@@ -50,12 +51,12 @@ def key(
 
 
 def needed(description: str, *, examples: list[Any] | None = None, alias: str | None = None) -> Any:
-    """A key that must be there."""
+    """Declare a required YAML key of a model."""
     return KeyInfo(required=True, alias=alias, description=description, examples=examples)
 
 
 def told(value: object) -> str:
-    """How an error names a value: with its kind in the words of YAML, and never at length."""
+    """Describe a YAML value briefly for an error message, such as ``the number 5`` or ``a mapping``."""
     match value:
         case None:
             return "nothing"
@@ -74,12 +75,15 @@ def told(value: object) -> str:
 
 
 def _refuse(kind: str, message: str, hint: str = "") -> PydanticCustomError:
-    # The text goes in as context: a brace in it must not be read as a place to fill in.
+    # Pass the message as context, so that braces in it are not treated as placeholders.
     return PydanticCustomError(kind, "{said}", {"said": message, "hint": hint})
 
 
 def _quantity(parse: Callable[[str], Parsed], what: str, example: Callable[[int | float], str]) -> Callable[[Any], Parsed]:
+    """Return a validator that parses a string with ``parse``. ``example`` builds the hint for a bare number."""
+
     def read(value: Any) -> Parsed:
+        """Parse a YAML string as a quantity, or raise PydanticCustomError."""
         if isinstance(value, int | float) and not isinstance(value, bool):
             raise _refuse("quantity", f"expected {what}, got {told(value)}", f"write {example(value)}")
         if not isinstance(value, str):
@@ -100,6 +104,7 @@ def _positive(value: Any) -> Duration:
 
 
 def _disk_size(value: Any) -> int:
+    """Parse a disk size into bytes, and reject one that is too small for a file system."""
     size = _read_size(value)
     if size < _LEAST_DISK:
         raise _refuse("quantity", f"{value!r} is too small for a file system; expected at least {size_text(_LEAST_DISK)}")
@@ -107,6 +112,7 @@ def _disk_size(value: Any) -> int:
 
 
 def _share(value: Any) -> Ratio:
+    """Parse a share that is given as a percentage, or as a number between 0 and 1."""
     if isinstance(value, float) and 0 < value < 1:
         return Ratio(value)
     return _read_share(value)
@@ -126,21 +132,22 @@ _band = _quantity(Band.parse, "a threshold such as '== 1'", lambda number: f'"==
 
 
 def _line(value: Any) -> str:
+    """Validate a non-empty, single-line string, and strip trailing newlines."""
     if not isinstance(value, str):
         raise _refuse("text", f"expected a string, got {told(value)}", _quoted(value))
     if not value.strip():
         raise _refuse("text", "the string is empty")
-    line = value.rstrip("\n")  # the end of a block text is not of it
+    line = value.rstrip("\n")  # a block scalar ends with a newline
     if "\n" in line:
         raise _refuse("text", "expected one line, got several", "write >- after the key instead of |, to join the lines")
     return line
 
 
 def _query(value: Any) -> str:
-    """A query may have several lines, as in files of Prometheus rules. It is kept as one, unless that would change it."""
+    """Validate a PromQL string, and join its lines into one unless that would change its meaning."""
     if not isinstance(value, str) or "\n" not in value.strip():
         return _line(value).strip("\n")
-    if "#" in value or "`" in value:  # a comment ends with its line, and a raw text may hold line ends
+    if "#" in value or "`" in value:  # comments and raw strings depend on line breaks
         return value.strip()
     return " ".join(line.strip() for line in value.strip().splitlines() if line.strip())
 
@@ -152,12 +159,14 @@ def _text(value: Any) -> str:
 
 
 def _quoted(value: object) -> str:
+    """Return a hint to quote a number or boolean, or an empty string for any other value."""
     if isinstance(value, bool):
         return f'quote it: "{str(value).lower()}"'
     return f'quote it: "{value}"' if isinstance(value, int | float) else ""
 
 
 def _scalar(value: Any) -> str | float | bool:
+    """Validate a string, number or boolean. Integers become floats."""
     if isinstance(value, bool | str):
         return value
     if isinstance(value, int | float):
@@ -166,20 +175,24 @@ def _scalar(value: Any) -> str | float | bool:
 
 
 def _parameter(value: Any) -> str | float | bool:
-    """Names in a list are the same as in one text, with commas between them."""
+    """Validate a fault parameter. A list of names becomes one comma-separated string."""
     if isinstance(value, list) and value and all(isinstance(name, str) for name in value):
         return ", ".join(value)
     return _scalar(value)
 
 
 def _version(value: Any) -> int:
+    """Validate the file format version, which must be 1."""
     if value is True or value != 1 or not isinstance(value, int):
         raise _refuse("value", f"expected 1, the only supported version, got {told(value)}")
     return 1
 
 
 def _name(pattern: re.Pattern[str], what: str) -> Callable[[Any], str]:
+    """Return a validator for names that match ``pattern``. ``expected`` describes valid names in errors."""
+
     def read(value: Any) -> str:
+        """Return the name if it is valid, or raise PydanticCustomError with a suggested spelling."""
         text = _line(value)
         if pattern.fullmatch(text):
             return text
@@ -228,9 +241,13 @@ Version = Annotated[int, PlainValidator(_version), Looks("integer", const=1)]
 
 
 def one_of_keys(*keys: str, what: str) -> Discriminator:
-    """Tell the members of a union of mappings apart by the key that each needs; a misspelt key counts for the nearest one."""
+    """Return a discriminator that picks a union variant by which of ``keys`` a mapping has.
+
+    A misspelt key counts as the closest one. ``what`` names the union in the error message.
+    """
 
     def choose(value: Any) -> str | None:
+        """Return the union tag for the first identifying key that a mapping has, or None."""
         if not isinstance(value, dict):
             return None
         exact = next((name for name in keys if name in value), None)
@@ -245,7 +262,7 @@ def one_of_keys(*keys: str, what: str) -> Discriminator:
 
 
 def flow(value: object) -> str:
-    """A value as flow YAML for people: without the quotes that the eye does not need."""
+    """Format a value as one line of flow-style YAML for display, omitting quotes where possible."""
     match value:
         case str():
             return value if value.isprintable() else json.dumps(value, ensure_ascii=False)

@@ -1,7 +1,6 @@
-"""The grammar of ``chaos-scenarios.test.yaml``, version 1: worlds in virtual time, and the verdicts expected in them.
+"""The schema of ``chaos-scenarios.test.yaml``, version 1: simulated behaviour and the expected verdicts.
 
-Takes plain values; gives models that mirror the document. Refuses what is not in the grammar. The descriptions are the source
-of the JSON Schema and of the reference.
+The models mirror the file and reject unknown keys. Their descriptions are the source of the JSON Schema and the reference.
 """
 
 from __future__ import annotations
@@ -54,6 +53,7 @@ def _refuse(said: str, hint: str = "") -> PydanticCustomError:
 
 
 def _value(given: Any) -> WorldValue:
+    """Parse the value of a simulated series: a number, ``NaN`` or ``absent``."""
     if isinstance(given, int | float) and not isinstance(given, bool):
         return float(given)
     if given == "NaN":
@@ -89,6 +89,7 @@ Number = Annotated[float, Field(ge=0), BeforeValidator(lambda given: float(given
 
 
 def _as_list(value: object) -> object:
+    """Wrap a single mapping in a list, and return any other value unchanged."""
     return [value] if isinstance(value, dict) else value
 
 
@@ -220,6 +221,7 @@ class RisesText(Strict):
 
 
 def _series_form(value: Any) -> str | None:
+    """Return the union tag for a simulated series, based on its keys, or None if it is not a mapping."""
     if not isinstance(value, dict):
         return None
     found = next((name for name in ("steps", "rises", "leader") if name in value), None)
@@ -304,6 +306,7 @@ class WorldText(Strict):
 
 
 def _as_lines(value: object) -> object:
+    """Wrap a single string in a list, and return any other value unchanged."""
     return [value] if isinstance(value, str) else value
 
 
@@ -337,6 +340,7 @@ class ExpectedText(Strict):
 
 
 def _expected(value: Any) -> Any:
+    """Expand ``expect: pass`` to ``expect: {verdict: pass}``."""
     return {"verdict": value} if isinstance(value, str) else value
 
 
@@ -372,9 +376,9 @@ TestText = Annotated[
 
 
 class TestsText(Strict):
-    """The whole document."""
+    """A scenario test file: the tests, and the settings that they share."""
 
-    __test__ = False  # it is no test case of pytest's
+    __test__ = False  # stop pytest from collecting this class
 
     version: Version = needed("The version of the file format: 1.")
     scenarios: Line = needed("The scenario file, relative to this file.", examples=["chaos-scenarios.yaml"])

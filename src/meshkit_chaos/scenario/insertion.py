@@ -1,8 +1,7 @@
-"""Additions to a document as text: what stands there keeps its comments, its order and its formatting to the byte.
+"""Appending of entries to a YAML file's text, which keeps existing comments, order and formatting byte for byte.
 
-Takes a document's text and a block of lines; gives the text with the block appended to the list or mapping below a key of the
-document, written as its neighbours are: indented, or in brackets.
-Refuses (ValueError, in words) where the document would not then hold what it held, and the block behind it.
+New entries follow the style of their neighbours: indented, or in brackets. ValueError is raised if the result would not parse
+as the old content plus the new entries.
 """
 
 from __future__ import annotations
@@ -20,14 +19,17 @@ _END: Final = re.compile(r"^(\.\.\.|---)\s*$")
 
 
 def quoted(text: str) -> str:
-    """A text as a YAML scalar: plain where nothing can be misread, quoted otherwise."""
+    """Format a string as a YAML scalar, in single quotes if it could otherwise be misread."""
     if _PLAIN.fullmatch(text) and not _SAYS_OTHERWISE.fullmatch(text):
         return text
     return "'" + text.replace("'", "''") + "'"
 
 
 def appended(text: str, key: str, block: str) -> str:
-    """Append a block to the list or mapping below a key of the document. ``block`` starts in the first column."""
+    """Return the YAML text with ``block`` appended to the list or mapping under a top-level key.
+
+    ``block`` must be unindented. Raises ValueError if it cannot be added safely.
+    """
     mark, bare = ("\ufeff", text[1:]) if text.startswith("\ufeff") else ("", text)
     root = _root(bare)
     node = root.child(key)
@@ -49,7 +51,10 @@ def appended(text: str, key: str, block: str) -> str:
 
 
 def _refuse_other(before: str, after: str, key: str, block: str) -> None:
-    """An anchor on the list, or a text that keeps its blank lines, could make one addition two changes."""
+    """Raise ValueError unless ``after`` parses as ``before`` plus the block.
+
+    An anchor on the list, or a block scalar that keeps blank lines, could make one addition change a second value.
+    """
     wanted, added = dict(_root(before).data), _root(block).data
     wanted[key] = [*(wanted.get(key) or ()), *added] if isinstance(added, list) else {**(wanted.get(key) or {}), **added}
     found = compose(after.encode(), path="").root
@@ -68,6 +73,7 @@ def _as_first_entry(text: str, root: Node, key: str, block: str) -> str:
 
 
 def _on_lines(text: str, root: Node, key: str, block: str) -> str:
+    """Return the YAML text with ``block`` appended to the indented list or mapping under ``key``."""
     node = root.child(key)
     assert node is not None
     lines = text.splitlines()
@@ -77,7 +83,7 @@ def _on_lines(text: str, root: Node, key: str, block: str) -> str:
 
 
 def _instead_of_nothing(text: str, root: Node, key: str, brackets: Brackets, block: str) -> str:
-    """``key: []`` becomes a list on lines of its own, and a comment behind it stays."""
+    """Replace ``key: []`` with the block on its own lines, and keep any trailing comment."""
     assert root.keys is not None
     line, column = root.keys[key]
     indent = " " * (column + 1)
@@ -86,7 +92,7 @@ def _instead_of_nothing(text: str, root: Node, key: str, brackets: Brackets, blo
 
 
 def keys_at(text: str, *path: str) -> tuple[str, ...]:
-    """The keys of the mapping at a place of the document; none where there is no mapping."""
+    """Return the keys of the mapping at a path in YAML text, or an empty tuple if there is no mapping."""
     node: Node | None = _root(text)
     for part in path:
         node = node.child(part) if node is not None else None
@@ -94,7 +100,7 @@ def keys_at(text: str, *path: str) -> tuple[str, ...]:
 
 
 def spaced(text: str, key: str) -> bool:
-    """Whether a blank line stands between the items of a list."""
+    """Return whether a blank line separates the items of the list under ``key``. True for fewer than two items."""
     node = _root(text).child(key)
     items = node.children if node is not None and isinstance(node.children, list) else []
     lines = text.splitlines()
@@ -102,18 +108,20 @@ def spaced(text: str, key: str) -> bool:
 
 
 def _root(text: str) -> Node:
+    """Parse YAML text that is known to be valid, and return its root node."""
     root = compose(text.encode(), path="").root
     assert root is not None, "the file was loaded before"
     return root
 
 
 def _joined(lines: list[str], at: int, block: list[str], text: str) -> str:
+    """Insert ``block`` into ``lines`` at ``index``, and join them with the line ending that ``text`` uses."""
     newline = "\r\n" if "\r\n" in text else "\n"
     return newline.join([*lines[:at], *block, *lines[at:]]) + newline
 
 
 def _indent(node: Node, lines: list[str], key: str) -> str:
-    """The blanks before the items."""
+    """Return the indentation of a collection's items. Raises ValueError if list items are not on separate lines."""
     if isinstance(node.children, dict):
         return lines[node.line - 1][: node.column - 1]
     found = _DASH.match(lines[node.line - 1])
@@ -123,7 +131,7 @@ def _indent(node: Node, lines: list[str], key: str) -> str:
 
 
 def _end_of(root: Node, key: str, lines: list[str]) -> int:
-    """Behind which line the block goes: the last one of the key's value, without what introduces the next key."""
+    """Return the last line number of a top-level key's value, without blank lines and the next key's comments."""
     assert root.keys is not None
     starts = sorted(line for line, _ in root.keys.values())
     following = next((line for line in starts if line > root.keys[key][0]), None)
@@ -134,4 +142,5 @@ def _end_of(root: Node, key: str, lines: list[str]) -> int:
 
 
 def _document_end(lines: list[str], *, after: int) -> int:
+    """Return the index of the first ``---`` or ``...`` line from ``after`` on, or else the number of lines."""
     return next((number for number, line in enumerate(lines) if number >= after and _END.match(line)), len(lines))

@@ -1,7 +1,6 @@
-"""Lint: whether scenarios that the grammar admits make sense, together and in their environment.
+"""The entry point of scenario linting, and the rules that apply to a scenario as a whole.
 
-Takes drafts, the indicators and what is known of the environment; adds findings. It executes nothing. The rules by their ids
-are in ``rules``.
+Lint checks that valid scenarios make sense, together and in their environment. It executes nothing.
 """
 
 from __future__ import annotations
@@ -29,7 +28,10 @@ from meshkit_chaos.scenario.refusal import Refuse
 def lint_scenarios(
     drafts: list[Draft], *, measured: Mapping[str, MeasuredIndicator], broken: frozenset[str] | None, around: Surroundings
 ) -> None:
-    """Find what is wrong with scenarios. ``broken``: names whose own text has problems; None where no name is known."""
+    """Run all lint rules on the scenarios of a file.
+
+    ``broken`` names the indicators that failed validation, or is None if their names are unknown.
+    """
     told_of_series: set[str] = set()
     names = dict.fromkeys([*measured, *sorted(broken or ())])
     first: dict[str, Draft] = {}
@@ -51,6 +53,7 @@ def lint_scenarios(
 
 
 def _lint_references(draft: Draft, names: Mapping[str, None]) -> None:
+    """Report references to indicators that are not defined."""
     for name, at in draft.uses:
         if name not in names:
             hint = at.meant(name, names) or f"known: {', '.join(islice(names, 8)) or 'none'}"
@@ -58,6 +61,7 @@ def _lint_references(draft: Draft, names: Mapping[str, None]) -> None:
 
 
 def _lint_itself(draft: Draft, first: dict[str, Draft]) -> None:
+    """Report a duplicate scenario id, a missing steady state, and ineffective ``repeats`` settings."""
     scenario = draft.scenario
     same = first.setdefault(scenario.id, draft)
     if same is not draft:
@@ -89,7 +93,7 @@ def _strikes(draft: Draft) -> bool:
 
 
 def _lint_renamed(drafts: list[Draft]) -> None:
-    """One past belongs to one scenario: not to one that still has the name, nor to two."""
+    """Report a ``was`` id that another scenario uses or claims, because two scenarios cannot share a history."""
     taken = {draft.scenario.id: draft.at.below("id").line for draft in drafts}
     for draft in drafts:
         if (was := draft.text.was) is None:
@@ -104,6 +108,7 @@ def _lint_renamed(drafts: list[Draft]) -> None:
 
 
 def _lint_prerequisites(draft: Draft, around: Surroundings) -> None:
+    """Report prerequisites with an invalid check, an unknown role or an impossible member count."""
     for number, need in enumerate(draft.scenario.prerequisites):
         at = draft.at.below("prerequisites", number)
         if isinstance(need, CheckPrerequisite):
@@ -118,18 +123,18 @@ def _lint_prerequisites(draft: Draft, around: Surroundings) -> None:
 
 
 def lint_plans(drafts: list[Draft], environment: EnvironmentDescription, refuse: Refuse) -> None:
-    """Say at its place whatever a plan would refuse, whoever makes it."""
+    """Report each reason why the planner would reject a scenario, at the step that causes it."""
     for draft in drafts:
         places = {placed.step.id: placed.at for placed in draft.steps}
         for refusal in refuse(draft.scenario, environment):
-            step = places.get(refusal.step.partition(".")[0])  # a repeated step is planned several times
+            step = places.get(refusal.step.partition(".")[0])  # a repeated step has several plan nodes
             place = draft.at.below("id") if step is None else step.below(refusal.key)
             hint = refusal.hint or "change the scenario, or choose another environment"
             place.say("MC134", f"this cannot run in {environment.name}: {refusal.reason}", hint=hint)
 
 
 def lint_unused(drafts: list[Draft], measured: Mapping[str, MeasuredIndicator], *, at: At) -> None:
-    """Warn of indicators that no scenario uses."""
+    """Warn about indicators that no scenario uses."""
     used = with_probes_read((name for draft in drafts for name, _ in draft.uses), measured)
     for name in measured:
         if name not in used:

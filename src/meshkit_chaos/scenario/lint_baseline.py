@@ -1,4 +1,4 @@
-"""A rule about the baseline: it must last long enough for the steady state to be known."""
+"""A lint rule that checks whether the baseline is long enough to establish the steady state."""
 
 from __future__ import annotations
 
@@ -12,15 +12,15 @@ from meshkit_chaos.slo import Duration
 
 _WHOLE_ROUNDS: Final = 2
 _ROUNDS: Final = _WHOLE_ROUNDS + 1
-"""The baseline begins somewhere within a round: so many hold two whole ones, however slowly the members answer."""
+"""The baseline starts in the middle of an interval, so it needs one extra to contain two complete samples."""
 
 
 def lint_baseline(draft: Draft, measured: Mapping[str, MeasuredIndicator], environment: EnvironmentDescription | None) -> None:
-    """Each indicator of the steady state must be seen in two whole rounds, or the run is invalid before any fault."""
+    """Warn if the baseline is too short for two samples of each steady-state indicator, which invalidates the run."""
     steady = draft.scenario.steady_state
     known = [measured[name] for name in steady.indicators if name in measured]
     if environment is not None and environment.metrics is not None and environment.metrics.external is not None:
-        known = [one for one in known if one.indicator.source != "scrape"]  # the run waits for those who scrape
+        known = [one for one in known if one.indicator.source != "scrape"]  # the run waits for an external server
     slowest = max(known, key=lambda one: one.every, default=None)
     if slowest is None or steady.lasting >= slowest.every * _ROUNDS:
         return

@@ -1,4 +1,4 @@
-"""A rule about clients that a fault cuts off: somebody must see it from where they are."""
+"""A lint rule for faults that cut off only clients, which no objective could detect."""
 
 from __future__ import annotations
 
@@ -13,7 +13,10 @@ _CUTTING: Final = frozenset({"partition", "port-blocked"})
 
 
 def lint_clients(draft: Draft, environment: EnvironmentDescription | None) -> None:
-    """Probes ask each member from inside its own network, which no fault touches: they stay good while clients are cut off."""
+    """Warn about a fault that cuts off only clients if no objective can detect it.
+
+    By default, probes run inside each member's own network, so they stay good while clients are cut off.
+    """
     judged = {objective.indicator for objective in draft.scenario.objectives}
     asked = [indicator for indicator in draft.scenario.indicators if indicator.name in judged]
     if not asked or any(one.source == "scrape" or (one.probe is not None and one.probe.asked_from) for one in asked):
@@ -31,7 +34,7 @@ def lint_clients(draft: Draft, environment: EnvironmentDescription | None) -> No
 
 
 def _cuts_clients_alone(step: FaultStep, clients: set[str]) -> str:
-    """The parameter that says so; empty where links to others are cut, too."""
+    """Return the name of the parameter that limits a fault to client links, or an empty string if it cuts others too."""
     if "peers" in step.parameters:
         return "peers" if set(names_in(str(step.parameters["peers"]))) <= clients else ""
     return "links" if step.parameters.get("links") == "clients" else ""

@@ -11,11 +11,14 @@ from meshkit_chaos.scenario.probed import connect_only_probes
 from meshkit_chaos.slo.probe import CONNECT_ONLY_HINT
 
 _STALLING_LEVERS: Final = frozenset({"pause", "limit-cpu", "limit-io"})
-"""They hold a process up and leave its listening socket open."""
+"""Actions that stall a process but leave its listening socket open."""
 
 
 def lint_connect_only(draft: Draft) -> None:
-    """Warn at each such objective, unless it looks only at the time before or after the faults."""
+    """Warn about objectives that rely on a connect-only TCP probe while a fault freezes or slows a member.
+
+    Objectives that cover only the time before or after the faults are exempt.
+    """
     scenario = draft.scenario
     steps = (placed.step for placed in draft.steps if isinstance(placed.step, FaultStep))
     fault = next((step.fault for step in steps if _stalls_a_member(step)), None)
@@ -36,5 +39,6 @@ def lint_connect_only(draft: Draft) -> None:
 
 
 def _stalls_a_member(step: FaultStep) -> bool:
+    """Return whether a fault step freezes or slows a member while its listening socket stays open."""
     fault = CATALOGUE.get(step.fault)
     return fault is not None and step.target.dependency is None and not _STALLING_LEVERS.isdisjoint(fault.pulls)

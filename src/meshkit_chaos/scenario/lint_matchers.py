@@ -1,4 +1,4 @@
-"""Matchers that select nothing whatever the members export: unfilled Grafana variables, and another `job` than ours.
+"""Lint of PromQL label matchers that can never match: unfilled Grafana variables and unknown ``job`` values.
 
 Both are warnings, because such queries are valid PromQL.
 """
@@ -14,7 +14,10 @@ from meshkit_chaos.scenario.scrape_labels import scrape_config_of
 
 
 def lint_matchers(query: Query, environment: EnvironmentDescription | None, exported: Exported | None, *, at: At) -> None:
-    """``exported``: a member's page, which may have `job` labels of its own."""
+    """Warn about unfilled Grafana variables, and ``job`` matchers that match no target of the environment.
+
+    ``exported`` is a member's metrics page, which may have ``job`` labels of its own.
+    """
     lint_variables(query, at=at)
     if environment is None or environment.metrics is None or not (jobs := set(scrape_config_of(environment).jobs.values())):
         return
@@ -31,7 +34,7 @@ def lint_matchers(query: Query, environment: EnvironmentDescription | None, expo
 
 
 def lint_variables(query: Query, *, at: At) -> None:
-    """A variable outside a string is a syntax error, which the parser reports."""
+    """Warn about unfilled Grafana variables in label values. Elsewhere, they are syntax errors for the parser."""
     matchers = dict.fromkeys(matcher for selector in query.selectors for matcher in selector.matchers)
     for matcher in matchers:
         for variable in variables_in(matcher.value):

@@ -1,6 +1,6 @@
-"""Lint of names for people and things: where two spellings may be meant to be one name, it is asked. Pure.
+"""Lint of owner, tag and module names that look like different spellings of the same name.
 
-Within a document of scenarios, and between it and a document that selects by its owners, tags and modules.
+Names are compared within a scenario file, and between it and files that select scenarios by these names.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ if TYPE_CHECKING:  # a gate's policy is read without the grammar of scenarios
 
 
 class Labels(Struct, frozen=True, kw_only=True):
-    """What the scenarios beside a document bear."""
+    """The owners, modules and tags that a set of scenarios uses."""
 
     owners: tuple[str, ...] = ()
     modules: tuple[str, ...] = ()
@@ -27,6 +27,7 @@ class Labels(Struct, frozen=True, kw_only=True):
 
 
 def labels_of(scenarios: Sequence[Scenario]) -> Labels:
+    """Return the distinct owners, modules and tags of the scenarios."""
     return Labels(
         owners=tuple(dict.fromkeys(one.owner for one in scenarios if one.owner)),
         modules=tuple(dict.fromkeys(name for one in scenarios for name in one.modules)),
@@ -35,7 +36,7 @@ def labels_of(scenarios: Sequence[Scenario]) -> Labels:
 
 
 def lint_names(drafts: Sequence[Draft]) -> None:
-    """Ask about the second of two spellings in one document."""
+    """Warn about owners, modules and tags that look like another spelling of an earlier one in the file."""
     owners = [(draft.scenario.owner, draft.place("owner")) for draft in drafts if draft.scenario.owner]
     _lint_within(owners)
     for key in ("modules", "tags"):
@@ -49,6 +50,7 @@ def lint_names(drafts: Sequence[Draft]) -> None:
 
 
 def _lint_within(uses: Sequence[tuple[str, At]]) -> None:
+    """Warn about each name that looks like another spelling of a name earlier in ``uses``."""
     seen: list[str] = []
     for name, at in uses:
         if not any_same([name], seen):
@@ -57,7 +59,7 @@ def _lint_within(uses: Sequence[tuple[str, At]]) -> None:
 
 
 def lint_name(name: str, known: Iterable[str], *, at: At, where: str = "in the scenarios") -> None:
-    """Ask whether a name that nobody bears is meant to be one that somebody does."""
+    """Warn if a name is not among the ``known`` names, but looks like another spelling of one of them."""
     names = list(known)
     near = next((one for one in names if alike(one, name)), None)
     if near is not None and not any_same([name], names):

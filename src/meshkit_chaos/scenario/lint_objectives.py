@@ -1,4 +1,4 @@
-"""Rules about what a scenario demands: objectives that something can meet, miss and see."""
+"""Lint rules for objectives (SLOs): each must be measurable, and able to both pass and fail."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _BLURRED_ROUNDS: Final = 10
 
 
 def lint_objectives(draft: Draft, measured: Mapping[str, MeasuredIndicator]) -> None:
-    """Find what is wrong with a scenario's objectives."""
+    """Report missing, duplicate, unmeasurable and ineffective objectives of a scenario."""
     objectives = draft.scenario.objectives
     at = draft.at.below("objectives")
     if not objectives:
@@ -42,7 +42,7 @@ def lint_objectives(draft: Draft, measured: Mapping[str, MeasuredIndicator]) -> 
 
 
 def _lint_blind(counting: list[Objective], at: At, *, quiet: bool) -> None:
-    """What counts must look past the fault, and be able to see it."""
+    """Report if the objectives that decide the verdict cover only the baseline, or need not detect the fault."""
     if quiet:
         if all(objective.during == "baseline" for objective in counting):
             message = "the verdict depends only on objectives for the baseline phase, so the rest of the run is not evaluated"
@@ -63,7 +63,7 @@ def _lint_blind(counting: list[Objective], at: At, *, quiet: bool) -> None:
 
 
 def _lint_share(objective: Objective, steady: Duration, at: At) -> None:
-    """An allowed share of everything, or a tolerated stretch as long as the phase, admits any mesh."""
+    """Report an objective that cannot fail, because it allows 100% bad time or tolerates the whole baseline."""
     if objective.allowed.value >= 1:
         at.below("allowed").say(
             "MC105",
@@ -88,6 +88,7 @@ def _lint_ids(objectives: tuple[Objective, ...], at: At) -> None:
 
 
 def _lint_after(objective: Objective, faults: list[str], at: At) -> None:
+    """Report an objective whose ``after`` key does not name a fault step."""
     if objective.after is not None and objective.after not in faults:
         known = f"fault steps: {', '.join(faults)}" if faults else "the scenario has no fault step"
         hint = at.meant(objective.after, faults) or known
@@ -95,7 +96,7 @@ def _lint_after(objective: Objective, faults: list[str], at: At) -> None:
 
 
 def _lint_visible(objective: Objective, measured: MeasuredIndicator, at: At) -> None:
-    """A limit must be long enough to be told from nothing, by rounds and by range windows."""
+    """Report an objective that the indicator's sampling interval or query range is too coarse to measure."""
     limit, two_rounds = objective.within, measured.every * _ROUNDS
     if limit is not None and limit < two_rounds:
         message = f"a limit of {limit} is shorter than two sampling intervals of {measured.every}, so it cannot be measured"
@@ -110,14 +111,14 @@ def _lint_visible(objective: Objective, measured: MeasuredIndicator, at: At) -> 
         )
         hint = f"use a range of at most {Duration(limit.ns // _SHARE_OF_LIMIT)}"
         at.below("within").say("MC106", message, hint=hint)
-    never = objective.tolerate == Duration(0) and objective.allowed.value == 0  # then it does not matter how long it was bad
+    never = objective.tolerate == Duration(0) and objective.allowed.value == 0  # outage length is irrelevant
     if limit is None and not never and window > measured.every * _BLURRED_ROUNDS:
         message = f"the query's range of {window} makes a short outage appear as long as the range"
         at.below(objective.form).say("MC106", message, hint="use a shorter range", severity="warning")
 
 
 def lint_single(draft: Draft, measured: Mapping[str, MeasuredIndicator], told: set[str]) -> None:
-    """Warn, at the first use of an indicator, that its query may give several series."""
+    """Warn, at its first use, about an indicator whose query may return several series. Updates ``warned``."""
     for name, at in draft.uses:
         found = measured.get(name)
         if found is None or found.facts is None or name in told:

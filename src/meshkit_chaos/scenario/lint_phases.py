@@ -1,4 +1,4 @@
-"""A rule about phases: an objective on the hold needs a run in which time passes behind an injection."""
+"""A lint rule for objectives on a hold phase that the run does not have."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from meshkit_chaos.slo import Duration
 
 
 def lint_phases(draft: Draft) -> None:
-    """Warn of what is demanded of a hold that the run does not have: that is never judged."""
+    """Warn about ``during: hold`` objectives in a run without a hold phase, because they are never evaluated."""
     if draft.scenario.quiet or _may_hold(draft):
         return
     for number, objective in enumerate(draft.scenario.objectives):
@@ -25,13 +25,14 @@ def lint_phases(draft: Draft) -> None:
 
 
 def _may_hold(draft: Draft) -> bool:
+    """Return whether time may pass after the scenario's first injection."""
     reverted = frozenset(placed.step.revert for placed in draft.steps if isinstance(placed.step, RevertStep))
     first, *later = dropwhile(lambda step: not injects(step), draft.scenario.steps)
     return _lasts(first, reverted) or any(_lasts(step, reverted, behind=True) for step in later)
 
 
 def _lasts(step: Step, reverted: frozenset[str], *, behind: bool = False) -> bool:
-    """Whether time may pass in a step once a fault was injected. ``behind``: one was injected before it."""
+    """Return whether time may pass in a step after an injection. ``after_fault`` means that an earlier step injected."""
     match step:
         case FaultStep():
             fault = CATALOGUE.get(step.fault)

@@ -1,8 +1,7 @@
-"""Series of probes in a test document: what can be staged of them, and whether there is such a probe. Pure.
+"""Lint of the probe series that a scenario test defines.
 
-Members do not export whether a probe holds: the run's probes find out. So a series ``probe_success{probe="…"}`` says on how
-many members it does, and ``probe_value{probe="…"}`` which number they answer. Whatever else is said of probes' series would be
-ignored, and is refused at its place.
+``probe_success{probe="…"}`` sets the number of members on which a probe succeeds, and ``probe_value{probe="…"}`` sets the
+number that they return. Any other probe series would be ignored, so it is rejected.
 """
 
 from __future__ import annotations
@@ -20,11 +19,11 @@ from meshkit_chaos.slo.probe import PROBE_SERIES, PROBE_VALUE
 
 
 def lint_probe_series(written: Mapping[str, SeriesText], scenarios: Sequence[Scenario], *, at: At) -> None:
-    """``at``: the place of the series."""
+    """Report probe series that a test cannot simulate. ``at`` is the location of the ``series`` mapping."""
     indicators = [indicator for scenario in scenarios for indicator in scenario.indicators]
     scraped = {
         name for one in indicators if one.source == "scrape" for name in promql.parse(one.query).metric_names
-    }  # by the queries, members themselves export series of these names
+    }  # members export these names themselves, according to the queries
     probes = sorted({one.probe.name for one in indicators if one.probe is not None})
     for name, text in written.items():
         labels = dict(series_labels(name) or ())
@@ -33,6 +32,7 @@ def lint_probe_series(written: Mapping[str, SeriesText], scenarios: Sequence[Sce
 
 
 def _lint_one(labels: Mapping[str, str], text: SeriesText, probes: Sequence[str], *, at: At) -> None:
+    """Report a simulated probe series with an unsupported metric, wrong labels, an unknown probe or invalid counts."""
     example = f"""write 'probe_success{{probe="{probes[0] if probes else "NAME"}"}}'"""
     if labels["__name__"] not in {PROBE_SERIES[0], PROBE_VALUE}:
         message = "a test cannot set the duration of probes, only the number of members on which they succeed"
@@ -50,6 +50,7 @@ def _lint_one(labels: Mapping[str, str], text: SeriesText, probes: Sequence[str]
 
 
 def _values(text: SeriesText) -> Sequence[object]:
+    """Return all values that a simulated series takes. A counter gives a single None."""
     match text:
         case FollowsText():
             return (text.good, text.bad)
@@ -62,7 +63,7 @@ def _values(text: SeriesText) -> Sequence[object]:
 
 
 def lint_counted_probes(world: World, about: Sequence[Scenario], *, members: int, at: At) -> None:
-    """Warn where an indicator counts who says yes to a probe, and in this world so many never do while the mesh is in order."""
+    """Warn if an indicator counts successful probes, and the healthy simulated system never gives the required count."""
     told = {series.probe for series in world.series if label(series.labels, "__name__") != PROBE_VALUE}
     for indicator in {one.name: one for scenario in about for one in scenario.indicators}.values():
         name = indicator.name

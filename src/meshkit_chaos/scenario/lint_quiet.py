@@ -1,4 +1,4 @@
-"""What makes no sense in a scenario that does nothing to the mesh: demands that count from a fault, and no time to watch."""
+"""Lint rules for scenarios that inject no fault."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ _HINT = "add a step: {fault: kill, …}; or write {stay: %s, during: hold}"
 
 
 def lint_quiet(draft: Draft) -> None:
-    """Find what is wrong with a scenario for want of a fault; nothing where it has one."""
+    """In a scenario without faults, report objectives that need a fault, and the lack of any wait."""
     if not draft.scenario.quiet:
         return
     if not any(map(_passes, draft.scenario.steps)):
@@ -25,6 +25,7 @@ def lint_quiet(draft: Draft) -> None:
 
 
 def _pointless(objective: Objective) -> str:
+    """Return why an objective needs a fault, or an empty string if it does not."""
     if objective.type.measures == "time":
         return f"`{objective.form}` is measured from a fault"
     if objective.during in ("inject", "revert"):
@@ -33,7 +34,7 @@ def _pointless(objective: Objective) -> str:
 
 
 def _passes(step: Step) -> bool:
-    """Whether time passes in a step."""
+    """Return whether a step, or a step nested in it, waits for some time."""
     match step:
         case WaitStep():
             return step.wait + step.jitter > Duration(0)

@@ -1,4 +1,4 @@
-"""Rules about sequences: ramps that move something, repetitions that keep their time, targets that can be hit one by one."""
+"""Lint rules for ramps, repetitions and faults that target members one at a time."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from meshkit_chaos.slo import Duration
 
 
 def lint_ramp(step: FaultStep, ramp: Ramp, fault: Fault, at: At) -> None:
-    """``at`` is the step."""
+    """Report a ramp that cannot be applied to its fault or changes nothing. ``at`` is the location of the step."""
     place = at.below("ramp")
     parameter = next((one for one in fault.parameters if one.name == ramp.parameter), None)
     if parameter is None:
@@ -40,7 +40,11 @@ def lint_ramp(step: FaultStep, ramp: Ramp, fault: Fault, at: At) -> None:
 
 
 def lint_in_turn(step: FaultStep, fault: Fault, at: At) -> None:
-    """Who is hit one after another is drawn before the run, and a role may have moved by then; each is undone first."""
+    """Report a missing ``hold`` or a role target in a fault that targets members one at a time.
+
+    Each member is reverted before the next is targeted. The members are chosen before the run, so a role could move in the
+    meantime.
+    """
     if not fault.momentary and step.hold is None:
         message = f"{step.fault} targets members one at a time, so it needs a `hold` after which each is reverted"
         at.say("MC125", message, hint="write hold: 3s", severity="error")
@@ -54,14 +58,14 @@ def lint_in_turn(step: FaultStep, fault: Fault, at: At) -> None:
 
 
 def lint_number(steps: tuple[Step, ...], at: At) -> None:
-    """``at``: the scenario's steps."""
+    """Report a scenario that has too many steps once its repetitions and ramps are expanded."""
     if (number := steps_in_all(steps)) > MOST_STEPS:
         message = f"with all repetitions the run has {number} steps; expected at most {MOST_STEPS}"
         at.say("MC133", message, hint="repeat fewer times, or split the scenario", severity="error")
 
 
 def lint_repeat(step: RepeatStep, once: Duration, at: At) -> None:
-    """``once``: how long one time takes at least."""
+    """Warn about ``repeat: 1``, and about an interval shorter than ``min_duration``, the time of one repetition."""
     if step.every > Duration(0) and once > step.every:
         message = f"one repetition takes at least {once}, but the next is due after {step.every}"
         at.below("every").say("MC133", message, hint=f"write every: {once} or more, or remove it", severity="warning")

@@ -1,4 +1,4 @@
-"""Rules about what a scenario does: faults that exist and bite, reverts of what is held, a blast radius that is kept."""
+"""Lint rules for scenario steps: valid faults and targets, matching reverts, the blast radius and the timeout."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from meshkit_chaos.slo import Duration
 
 
 def lint_steps(draft: Draft, environment: EnvironmentDescription | None) -> None:
-    """Find what is wrong with a scenario's steps."""
+    """Run all lint rules on a scenario's steps."""
     faults = [placed for placed in draft.steps if isinstance(placed.step, FaultStep)]
     _lint_ids(draft.steps)
     places = {id(placed.step): placed.at for placed in draft.steps}
@@ -55,18 +55,20 @@ def _lint_ids(steps: Iterable[Placed]) -> None:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Held:
-    """Walks the steps in their order and knows which faults are held, so that a revert can be checked."""
+    """A walker over scenario steps that tracks the active faults, and reports reverts of inactive ones."""
 
     places: dict[int, At]
     fault_ids: list[str]
     seen: set[str] = field(default_factory=set)
 
     def sequence(self, steps: tuple[Step, ...], held: frozenset[str]) -> frozenset[str]:
+        """Check the reverts in a list of steps, and return the ids of the faults that are active afterwards."""
         for step in steps:
             held = self.after(step, held)
         return held
 
     def after(self, step: Step, held: frozenset[str]) -> frozenset[str]:
+        """Check the reverts in one step, and return the ids of the faults that are active afterwards."""
         match step:
             case FaultStep():
                 self.seen.add(step.id)
@@ -82,11 +84,12 @@ class _Held:
                 return kept.union(*(end - held for end in ends))
             case RepeatStep():
                 once = self.sequence(step.steps, held)
-                # What was undone the first time is not there a second time.
+                # A fault that the first repetition reverted is no longer active in the second.
                 return self.sequence(step.steps, once) if step.times > 1 and once != held else once
         return held
 
     def say(self, step: RevertStep, held: frozenset[str]) -> None:
+        """Report a revert step that names an unknown fault, or one that is not active at that point."""
         at = self.places[id(step)].below("revert")
         hint = f"active at this point: {', '.join(sorted(held))}" if held else "remove this step"
         if step.revert not in self.fault_ids:
@@ -98,6 +101,7 @@ class _Held:
 
 
 def _lint_fault(step: FaultStep, at: At, environment: EnvironmentDescription | None) -> None:
+    """Report problems in a fault step's ``hold``, ``between``, ``ramp`` and ``target``."""
     fault = CATALOGUE.get(step.fault)
     if fault is not None and fault.momentary and step.hold is not None:
         hint = "remove `hold`; to wait, add a `wait` step"
@@ -115,6 +119,7 @@ def _lint_fault(step: FaultStep, at: At, environment: EnvironmentDescription | N
 
 
 def _lint_target(target: Target, at: At, environment: EnvironmentDescription | None) -> None:
+    """Report a fault target whose keys conflict, or that does not exist in the environment."""
     if target.dependency is not None:
         _lint_dependency(target, at, environment)
         return
@@ -135,7 +140,7 @@ def _lint_target(target: Target, at: At, environment: EnvironmentDescription | N
 
 
 def _lint_dependency(target: Target, at: At, environment: EnvironmentDescription | None) -> None:
-    """It is one service, by name: nothing chooses among members then."""
+    """Report a dependency target that is unknown, or is combined with keys that select members."""
     if target != Target(dependency=target.dependency):
         hint = f"write target: {{dependency: {target.dependency}}}"
         at.say("MC118", "`dependency` cannot be combined with keys that select members", hint=hint)
@@ -145,6 +150,7 @@ def _lint_dependency(target: Target, at: At, environment: EnvironmentDescription
 
 
 def _lint_target_there(target: Target, at: At, environment: EnvironmentDescription) -> None:
+    """Report target members and roles that the environment does not have, and a count above its size."""
     members = [member.name for member in environment.members]
     for number, name in enumerate(target.names):
         if name not in members:
@@ -158,14 +164,14 @@ def _lint_target_there(target: Target, at: At, environment: EnvironmentDescripti
 
 
 def lint_role(role: str, at: At, environment: EnvironmentDescription) -> None:
-    """A role that the environment cannot tell would be nobody's."""
+    """Report a role that the environment does not define."""
     if role not in environment.roles:
         hint = at.meant(role, environment.roles) or f"roles: {', '.join(environment.roles) or 'none'}"
         at.say("MC118", f"{environment.name} has no role {role!r}", hint=hint)
 
 
 def blast_limit(radius: BlastRadius, members: int | None) -> int | None:
-    """At most how many members may be under a fault at once, as far as that is known without the environment."""
+    """Return how many members may be under a fault at once, or None if that depends on an unknown member count."""
     limits = [] if radius.members is None else [radius.members]
     if radius.share is not None and members is not None:
         limits.append(math.floor(radius.share.value * members + 1e-9))
@@ -175,7 +181,7 @@ def blast_limit(radius: BlastRadius, members: int | None) -> int | None:
 
 
 def least_count(target: Target, members: int | None) -> int:
-    """How many members a target surely is, before roles are known. A dependency is none."""
+    """Return the fewest members that a target selects, before roles are known. A dependency counts as zero."""
     if target.dependency is not None:
         return 0
     if target.count is not None:
@@ -187,12 +193,13 @@ def least_count(target: Target, members: int | None) -> int:
 
 
 def at_once(step: FaultStep, members: int | None) -> int:
-    """How many members a step surely holds at one moment."""
+    """Return the fewest members that a fault step affects at the same time."""
     in_turn = step.fault in CATALOGUE and CATALOGUE[step.fault].in_turn and step.target.dependency is None
     return 1 if in_turn else least_count(step.target, members)
 
 
 def _lint_blast_radius(draft: Draft, faults: list[Placed], environment: EnvironmentDescription | None) -> None:
+    """Report a fault that exceeds the blast radius, and warn if overlapping faults might exceed it."""
     members = len(environment.members) if environment is not None else None
     limit = blast_limit(draft.scenario.blast_radius, members)
     if limit is None:
@@ -213,10 +220,14 @@ def _lint_blast_radius(draft: Draft, faults: list[Placed], environment: Environm
 
 
 def most_at_once(steps: tuple[Step, ...], members: int | None) -> int:
-    """The most members that faults may hold at once, were no member drawn twice. One that is named twice is one."""
+    """Return the most members that may be under faults at once, if random choices never overlap.
+
+    A member that is named twice counts once.
+    """
     named: set[str] = set()
 
     def drawn(step: FaultStep) -> int:
+        """Return the step's number of unnamed targets, and collect the targets that it names."""
         named.update(step.target.names)
         return 0 if step.target.names else at_once(step, members)
 
@@ -226,6 +237,10 @@ def most_at_once(steps: tuple[Step, ...], members: int | None) -> int:
 
 
 def _peak(steps: tuple[Step, ...], held: dict[str, int], counted: Callable[[FaultStep], int]) -> int:
+    """Return the highest number of targets that are under faults at once during the steps.
+
+    ``active`` maps each active fault step to its target count, and is updated in place.
+    """
     peak = sum(held.values())
     for step in steps:
         match step:
@@ -243,14 +258,14 @@ def _peak(steps: tuple[Step, ...], held: dict[str, int], counted: Callable[[Faul
                 peak = max(peak, base + sum(max(0, more) for more in peaks))
             case RepeatStep():
                 before_it, once = sum(held.values()), _peak(step.steps, held, counted)
-                left = sum(held.values()) - before_it  # each time leaves as much behind as the first one
+                left = sum(held.values()) - before_it  # each repetition adds as many as the first
                 peak = max(peak, once, once + left * (step.times - 1))
                 held[step.id] = left * (step.times - 1)
     return peak
 
 
 def _separately(step: ParallelStep, held: dict[str, int], before: dict[str, int]) -> Iterable[tuple[Step, ...]]:
-    """Each branch begins with what was held before; in the end all that any branch left is held."""
+    """Yield each parallel branch with ``active`` reset to ``before``, then merge what all branches left active."""
     left: dict[str, int] = {}
     for branch in step.branches:
         held.clear()
@@ -262,6 +277,7 @@ def _separately(step: ParallelStep, held: dict[str, int], before: dict[str, int]
 
 
 def _lint_timeout(draft: Draft) -> None:
+    """Report a steady-state timeout or a scenario timeout that is too short to ever be met."""
     scenario = draft.scenario
     steady = scenario.steady_state
     if steady.within.ns and steady.within < steady.lasting:
@@ -278,7 +294,7 @@ def _lint_timeout(draft: Draft) -> None:
 
 
 def least_duration(scenario: Scenario) -> Duration:
-    """The time that a run takes even if nothing has to be waited for: baseline, holds, waits, observation."""
+    """Return the shortest time that a run can take: its baseline, holds, waits and observation."""
     watched = max(
         (found.observed_for for found in scenario.objectives if found.type.starts_at == "revert"), default=Duration(0)
     )
@@ -286,6 +302,7 @@ def least_duration(scenario: Scenario) -> Duration:
 
 
 def _lasting(steps: tuple[Step, ...]) -> Duration:
+    """Return the shortest time that the steps can take, counting holds, ramps and waits."""
     total = Duration(0)
     for step in steps:
         match step:

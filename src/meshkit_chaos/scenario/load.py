@@ -1,7 +1,7 @@
-"""Documents to frozen values: the one way in.
+"""The loaders of scenario files and environment files.
 
-Takes the bytes of a document and the path to name in messages; gives the value, or every problem at once (and, with the value,
-the warnings). Pure: whoever calls reads the file.
+Each takes a file's bytes and the path to show in messages. It returns the frozen value with any warnings, or all problems at
+once. The caller reads the file.
 """
 
 from __future__ import annotations
@@ -43,11 +43,11 @@ def load_scenarios(
     exported: Exported | None = None,
     refuse: Refuse | None = None,
 ) -> Loaded[ScenarioFile]:
-    """Read a scenario document. What depends on the environment is checked where one is given.
+    """Parse, validate and lint a scenario file. Checks that need an environment run only if one is given.
 
-    ``round_every`` is the length of a scraping round; by default the environment's, or 200ms. ``exported``: what a target was
-    seen to export; queries are then checked against it. ``refuse``: finds what could not be planned in that environment; it is
-    asked once nothing else is wrong.
+    ``round_every`` is the scrape interval, by default the environment's or 200ms. Queries are checked against ``exported``, the
+    series that a target exports. ``find_rejections`` finds reasons why a scenario cannot be planned, and is called only if
+    there are no other errors.
     """
     composed = compose(data, path=path)
     if composed.root is None:
@@ -81,7 +81,7 @@ def load_scenarios(
 
 
 def load_environment(data: bytes, *, path: str) -> Loaded[EnvironmentDescription]:
-    """Read an environment document."""
+    """Parse, validate and lint an environment file."""
     composed = compose(data, path=path)
     if composed.root is None:
         return loaded(None, composed.problems)
@@ -97,10 +97,10 @@ def load_environment(data: bytes, *, path: str) -> Loaded[EnvironmentDescription
 
 
 class _Read(Struct, frozen=True, kw_only=True):
-    """What the grammar admitted. ``positions``: where each admitted scenario stands in the document.
+    """The parts of a scenario file that passed validation, and the problems of the rest.
 
-    ``broken``: indicators that it did not admit; None where that cannot be told. ``defaults_broken``: the defaults are missing
-    because they have problems.
+    ``positions`` holds the original index of each valid scenario. ``broken`` names the invalid indicators, or is None if their
+    names are unknown. ``defaults_broken`` means that the defaults were dropped because they are invalid.
     """
 
     text: ScenariosText | None
@@ -111,7 +111,7 @@ class _Read(Struct, frozen=True, kw_only=True):
 
 
 def _admitted_scenarios(root: Node, *, path: str) -> _Read:
-    """One validation for the lot; where it fails, a second one of what is left when the failing parts are taken out."""
+    """Validate a scenario file. If that fails, validate it again without the invalid parts."""
     try:
         text = ScenariosText.model_validate(root.data)
     except ValidationError as error:
@@ -122,6 +122,7 @@ def _admitted_scenarios(root: Node, *, path: str) -> _Read:
 
 
 def _rest(data: Any, places: list[Place], problems: tuple[Problem, ...]) -> _Read:
+    """Validate a scenario file without the scenarios, indicators and defaults that have errors."""
     whole = {place[0] for place in places if len(place) == 1} if all(places) else {"scenarios"}
     if "scenarios" in whole or not isinstance(data, dict):
         return _Read(text=None, problems=problems)
@@ -146,6 +147,7 @@ def _rest(data: Any, places: list[Place], problems: tuple[Problem, ...]) -> _Rea
 
 
 def _linted(read: _Read, findings: Findings, around: Surroundings) -> tuple[list[Draft], tuple[Indicator, ...]]:
+    """Build and lint the valid scenarios and indicators of a file, and return them."""
     assert read.text is not None
     at = At(findings, ())
     measured = measured_indicators(read.text.indicators or {}, at=at.below("indicators"), around=around, broken=read.broken)

@@ -1,7 +1,7 @@
-"""Test documents to frozen values: the one way in.
+"""The loader of scenario test files.
 
-Takes the bytes of a test document and the path to name in messages; gives the value, or every problem at once. What the tests
-say of scenarios, members and metrics is checked where those are given. Pure: whoever calls reads the files.
+It takes a file's bytes and the path to show in messages, and returns the frozen value or all problems at once. The caller reads
+the files.
 """
 
 from __future__ import annotations
@@ -38,7 +38,10 @@ def load_tests(
     scenarios: ScenarioFile | None = None,
     environment: EnvironmentDescription | None = None,
 ) -> Loaded[TestFile]:
-    """Read a test document. References are checked against what is given; without it they are taken as they stand."""
+    """Parse, validate and lint a scenario test file.
+
+    References are checked against ``scenarios`` and ``environment`` if these are given.
+    """
     composed = compose(data, path=path)
     if composed.root is None:
         return loaded(None, composed.problems)
@@ -68,20 +71,24 @@ def load_tests(
 
 
 def shared_parts(data: bytes, *, path: str) -> dict[str, Any]:
-    """What a test document says for all of its worlds, as plain values."""
+    """Return the ``series``, ``roles`` and ``probes`` that a test file sets for all tests, as plain values."""
     root = compose(data, path=path).root
     written = root.data if root is not None and isinstance(root.data, dict) else {}
     return {key: written[key] for key in ("series", "roles", "probes") if key in written}
 
 
 def scenarios_of(test: ScenarioTest, known: Sequence[Scenario]) -> tuple[Scenario, ...]:
-    """The scenarios that a test is about. Of a record without a name, those whose id the record will say: none here."""
+    """Return the scenarios that a test applies to.
+
+    The result is empty for a recorded run without a scenario id, because the record supplies the id.
+    """
     if test.scenario is None:
         return () if test.record is not None else tuple(known)
     return tuple(scenario for scenario in known if scenario.id == test.scenario)
 
 
 def _lint_scenario(test: ScenarioTest, known: Sequence[Scenario], *, job: str, at: At) -> None:
+    """Report scenarios, objectives, metrics and probes that a test needs but that do not exist."""
     ids = [scenario.id for scenario in known]
     if test.scenario is not None and test.scenario not in ids:
         at.below("scenario").say("MC201", f"unknown scenario {test.scenario!r}", hint=_near(at, test.scenario, ids))
@@ -102,7 +109,7 @@ def _lint_scenario(test: ScenarioTest, known: Sequence[Scenario], *, job: str, a
 
 
 def _lint_world(world: World, about: Sequence[Scenario], *, job: str, at: At) -> None:
-    """Every metric that the scenarios read must be exported, and what a window names must be there."""
+    """Report metrics that the scenarios read but the simulation lacks, and unknown names in its time windows."""
     exported = {name_of(series.labels) for series in world.series} | set(BUILT_IN)
     for selector, indicator in _selectors(about):
         if not _fits(selector, world, job):
@@ -135,13 +142,14 @@ _KEYS = {
 
 
 def _named(world: World, fields: Iterable[str]) -> Iterator[tuple[tuple[str, ...], WorldWindow]]:
+    """Yield the YAML key path and the value of each time window in the given fields of a world."""
     for field in fields:
         for window in getattr(world, field):
             yield (_KEYS[field],), window
 
 
 def _selectors(about: Sequence[Scenario]) -> Iterator[tuple[promql.Selector, str]]:
-    """Each series that the world must tell, with one indicator that reads it: what members export, and numbers in answers."""
+    """Yield each distinct selector that the simulation must provide, with the name of an indicator that reads it."""
     told: set[str] = set()
     for scenario in about:
         for indicator in scenario.indicators:
@@ -153,16 +161,18 @@ def _selectors(about: Sequence[Scenario]) -> Iterator[tuple[promql.Selector, str
 
 
 def _own_matchers(selector: promql.Selector) -> list[promql.Matcher]:
-    """Those that a world's series must fit: which member exports it is not theirs to say."""
+    """Return a selector's label matchers, except those for the metric name, member and instance."""
     return [matcher for matcher in selector.matchers if matcher.name not in {"__name__", "member", "instance"}]
 
 
 def _written(selector: promql.Selector) -> str:
+    """Format a selector as PromQL, without its member and instance matchers."""
     inner = ",".join(str(matcher) for matcher in _own_matchers(selector))
     return f"{selector.metric}{{{inner}}}" if inner else selector.metric
 
 
 def _fits(selector: promql.Selector, world: World, job: str) -> bool:
+    """Return whether the simulated system exports a series that matches the selector."""
     told = [series.labels for series in world.series if name_of(series.labels) == selector.metric]
     if not told and selector.metric in BUILT_IN:
         told = [promql.labels_of(selector.metric, {})]
@@ -171,6 +181,7 @@ def _fits(selector: promql.Selector, world: World, job: str) -> bool:
 
 
 def _lint_members(world: World, environment: EnvironmentDescription, *, at: At) -> None:
+    """Report members, roles and dependencies in a test's simulated behaviour that the environment does not have."""
     lint_lease(world.lease, environment.services, at=at.below("lease"))
     members = [member.name for member in environment.members]
     wanted: list[tuple[str, tuple[str, ...]]] = [
@@ -189,10 +200,10 @@ def _lint_members(world: World, environment: EnvironmentDescription, *, at: At) 
 
 
 def _near(at: At, name: str, known: Iterable[str]) -> str:
+    """Return a hint with the closest known name, or else a list of known names."""
     names = sorted(known)
     return at.meant(name, names) or f"known: {', '.join(names[:8]) or 'none'}"
 
 
 def name_of(labels: Labels) -> str:
-    """The metric's name."""
     return promql.label(labels, "__name__")

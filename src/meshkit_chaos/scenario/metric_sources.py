@@ -1,6 +1,6 @@
-"""Where metrics come from when others scrape the mesh: a Prometheus or its kin, directly or behind Grafana.
+"""Connection settings for an external metrics server: Prometheus or a compatible one, directly or through Grafana.
 
-Values only. A secret is never one of them: ``SecretRef`` says where it is (a variable or a file); whoever connects reads it.
+They never contain a secret's value. ``SecretRef`` names its source, which is read when a connection is made.
 """
 
 from __future__ import annotations
@@ -15,7 +15,10 @@ Flavour = Literal["prometheus", "thanos", "mimir", "victoriametrics"]
 
 
 class SecretRef(Struct, frozen=True, kw_only=True):
-    """Either an environment variable or a file (relative to the environment document); a file's last line feed is not of it."""
+    """A reference to a secret: an environment variable, or a file relative to the environment file.
+
+    One trailing newline in the file is ignored.
+    """
 
     env: str = ""
     file: str = ""
@@ -30,7 +33,7 @@ class BasicAuth(Struct, frozen=True, kw_only=True):
 
 
 class TlsFiles(Struct, frozen=True, kw_only=True):
-    """PEM files, relative to the environment document. ``insecure``: believe any certificate."""
+    """TLS settings: PEM files relative to the environment file. ``insecure`` skips certificate verification."""
 
     ca: str = ""
     certificate: str = ""
@@ -39,7 +42,7 @@ class TlsFiles(Struct, frozen=True, kw_only=True):
 
 
 class Access(Struct, frozen=True, kw_only=True):
-    """How a server is reached. ``url`` may hold ``${var.NAME}``; ``timeout`` is of one request."""
+    """The URL and credentials of a metrics server. ``url`` may contain ``${var.NAME}``; ``timeout`` is per request."""
 
     url: str
     headers: dict[str, SecretRef] = {}
@@ -50,7 +53,7 @@ class Access(Struct, frozen=True, kw_only=True):
 
     @property
     def secrets(self) -> dict[str, SecretRef]:
-        """Every secret, by what it is."""
+        """All secret references, keyed by the name of their setting."""
         found = {f"metrics.headers.{name}": reference for name, reference in self.headers.items()}
         if self.basic is not None:
             found["metrics.password"] = self.basic.password
@@ -60,9 +63,10 @@ class Access(Struct, frozen=True, kw_only=True):
 
 
 class GrafanaDetails(Struct, frozen=True, kw_only=True):
-    """Which data source, by ``uid`` or by ``name``; through the ``proxy`` of its own API, or as a Grafana ``query``.
+    """The Grafana data source to query, selected by ``uid`` or ``name``.
 
-    ``annotations``: write the time in which a fault was in force as a region.
+    ``via`` selects the data source proxy or Grafana's query API. ``annotations`` marks the time in which each fault was active
+    as a region.
     """
 
     uid: str = ""
@@ -72,11 +76,11 @@ class GrafanaDetails(Struct, frozen=True, kw_only=True):
 
 
 class ExternalMetrics(Struct, frozen=True, kw_only=True):
-    """A server that scrapes the members. ``every`` is its scrape interval: all samples of one make a round.
+    """Settings for an external server that scrapes the members, at the interval ``every``.
 
-    ``lag``: how late a sample may become visible. ``member_label`` tells members apart; a member's value of it is
-    ``member_value`` with its templates filled. ``select``: matchers that hold for every query, where the server has other
-    meshes too. ``tenant``: whom a Mimir is asked for.
+    ``lag`` is how late a sample may become visible. ``member_label`` identifies members, and ``member_value`` is the template
+    for its value. ``select`` holds label matchers that are added to every query, for a server that also scrapes other systems.
+    ``tenant`` is the Mimir tenant.
     """
 
     access: Access
@@ -91,10 +95,10 @@ class ExternalMetrics(Struct, frozen=True, kw_only=True):
 
     @property
     def patience(self) -> Duration:
-        """How much longer than that a server that answers slowly is waited for."""
+        """The extra time to wait for a server that responds slowly."""
         return self.access.timeout * 3
 
     @property
     def sample_lag(self) -> Duration:
-        """How long after an instant the round that holds it has surely been read: its interval, its lag, one more request."""
+        """The longest time until the sample for an instant has been read: one interval, the lag, and one more poll."""
         return self.every * 2 + self.lag

@@ -1,4 +1,4 @@
-"""What a scenario document says, frozen, with every default filled in."""
+"""The frozen contents of a scenario file, with all defaults applied."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ Importance = Literal["low", "medium", "high", "critical"]
 
 
 class Target(Struct, frozen=True, kw_only=True):
-    """Which members: the candidates (by ``names``, ``role``, without ``not_role``), then how many of them.
+    """The members that a fault targets: candidates by ``names``, ``role`` and ``not_role``, and how many to choose.
 
-    With neither ``count`` nor ``share``, all candidates named or having the role; one, where nothing else is said.
-    A share is rounded up. Which of the candidates is drawn from the plan's seed. ``same``: whoever a repeated step hit first is
-    hit each time. ``dependency``: a service that the mesh needs, in place of members; nothing else is said then.
+    Without ``count`` or ``share``, it selects all named members or role holders, or one member if no names or role are set. A
+    share is rounded up, and the plan's seed makes the choice. With ``same``, a repeated step targets the same members each
+    time. ``dependency`` targets a service instead of members, and excludes the other fields.
     """
 
     names: tuple[str, ...] = ()
@@ -30,7 +30,7 @@ class Target(Struct, frozen=True, kw_only=True):
 
 
 class Ramp(Struct, frozen=True, kw_only=True):
-    """Move one parameter of a held fault from its own value ``to`` another, over a time, in so many equal steps."""
+    """A gradual change of one parameter of an active fault to the value ``to``, in equal steps."""
 
     parameter: str
     to: ParameterValue
@@ -39,10 +39,11 @@ class Ramp(Struct, frozen=True, kw_only=True):
 
 
 class FaultStep(Struct, frozen=True, kw_only=True, tag_field="step", tag="fault"):
-    """Inject a fault, once the condition ``when`` is met. With ``hold``: keep it that long, revert it, then go on.
+    """A step that injects a fault, once the optional ``when`` condition is met.
 
-    Without ``hold`` it stays until a revert step names it, or until the rollback. A ``ramp`` begins with the injection.
-    ``between``: where members are hit one after another, what is waited for before each next one.
+    With ``hold``, the fault is reverted after that time. Otherwise it stays active until a revert step or the rollback. A
+    ``ramp`` starts at the injection. If members are targeted one at a time, ``between`` is the condition to wait for before
+    each next member.
     """
 
     id: str
@@ -56,12 +57,12 @@ class FaultStep(Struct, frozen=True, kw_only=True, tag_field="step", tag="fault"
 
     @property
     def waits_for(self) -> tuple[tuple[str, UntilStep], ...]:
-        """Each condition that it waits for, by its key."""
+        """The step's ``when`` and ``between`` conditions that are set, each with its YAML key."""
         return tuple((name, one) for name, one in (("when", self.when), ("between", self.between)) if one is not None)
 
 
 class WaitStep(Struct, frozen=True, kw_only=True, tag_field="step", tag="wait"):
-    """Let time pass: ``wait``, and up to ``jitter`` more, which the seed decides."""
+    """A step that waits for ``wait``, plus a seeded random time of up to ``jitter``."""
 
     id: str
     wait: Duration
@@ -69,7 +70,7 @@ class WaitStep(Struct, frozen=True, kw_only=True, tag_field="step", tag="wait"):
 
 
 class UntilStep(Struct, frozen=True, kw_only=True, tag_field="step", tag="until"):
-    """Wait until an indicator is good, or bad. A time-out ends the run (aborted) unless ``or_go_on``."""
+    """A step that waits until an indicator is good, or bad. A timeout aborts the run unless ``or_go_on`` is set."""
 
     id: str
     until: str
@@ -79,23 +80,23 @@ class UntilStep(Struct, frozen=True, kw_only=True, tag_field="step", tag="until"
 
 
 class RevertStep(Struct, frozen=True, kw_only=True, tag_field="step", tag="revert"):
-    """Undo the fault of an earlier step: every injection of it that is held, newest first."""
+    """A step that reverts every active injection of an earlier fault step, newest first."""
 
     id: str
     revert: str
 
 
 class ParallelStep(Struct, frozen=True, kw_only=True, tag_field="step", tag="parallel"):
-    """Branches that run at once; the step ends when all have."""
+    """A step that runs branches in parallel, and ends when all of them have ended."""
 
     id: str
     branches: tuple[tuple[Step, ...], ...]
 
 
 class RepeatStep(Struct, frozen=True, kw_only=True, tag_field="step", tag="repeat"):
-    """The same steps again and again, each time ``every`` after the time before, or as soon as that is over if it takes longer.
+    """A step that repeats its steps at the interval ``every``, or back to back if they take longer.
 
-    Each time begins up to ``jitter`` later, which the seed decides; that does not add up.
+    Each repetition is delayed by a seeded random time of up to ``jitter``. The delays do not accumulate.
     """
 
     id: str
@@ -109,21 +110,21 @@ Step = FaultStep | WaitStep | UntilStep | RevertStep | ParallelStep | RepeatStep
 
 
 class MembersPrerequisite(Struct, frozen=True, kw_only=True, tag_field="needs", tag="members"):
-    """How many members are up (and not paused), of one role where given."""
+    """A prerequisite on the number of members that are up and not paused, optionally only those with a role."""
 
     up: Band
     role: str | None = None
 
 
 class IndicatorPrerequisite(Struct, frozen=True, kw_only=True, tag_field="needs", tag="indicator"):
-    """An indicator is good, at the latest after ``within``."""
+    """A prerequisite that an indicator becomes good in the time ``within``."""
 
     indicator: str
     within: Duration = Duration(10 * 10**9)
 
 
 class CheckPrerequisite(Struct, frozen=True, kw_only=True, tag_field="needs", tag="check"):
-    """A check holds on every member, at the latest after ``within``."""
+    """A prerequisite that a check succeeds on every member in the time ``within``."""
 
     name: str
     check: Check
@@ -134,9 +135,9 @@ Prerequisite = MembersPrerequisite | IndicatorPrerequisite | CheckPrerequisite
 
 
 class SteadyState(Struct, frozen=True, kw_only=True):
-    """What normal is: these indicators good for the whole of the baseline phase, which lasts ``lasting``.
+    """The healthy state: indicators that must be good throughout the baseline, whose length is ``lasting``.
 
-    ``within``: how long such a stretch is waited for; zero: the first one decides.
+    ``within`` is how long to wait for such a period. Zero allows only one attempt.
     """
 
     indicators: tuple[str, ...]
@@ -145,37 +146,40 @@ class SteadyState(Struct, frozen=True, kw_only=True):
 
 
 class GuardRail(Struct, frozen=True, kw_only=True):
-    """Abort and roll back once the indicator was bad, or nobody could see it, for ``bad_for`` without a break."""
+    """An abort condition: the run is rolled back if the indicator is bad or unobservable throughout ``bad_for``."""
 
     indicator: str
     bad_for: Duration
 
 
 class Rollback(Struct, frozen=True, kw_only=True):
-    """How long undoing may take, and which indicators must be good again afterwards (besides the fingerprint)."""
+    """The timeout of the rollback, and the indicators that must be good afterwards, besides the fingerprint."""
 
     within: Duration = Duration(30 * 10**9)
     verify: tuple[str, ...] = ()
 
 
 class Repeats(Struct, frozen=True, kw_only=True):
-    """Up to ``up_to`` runs: fail at the ``fail_at``-th failure, pass at the ``up_to - fail_at + 1``-th pass, stop then."""
+    """How often to run a scenario: at most ``up_to`` times.
+
+    It fails as soon as ``fail_at`` runs have failed, and passes as soon as ``up_to - fail_at + 1`` runs have passed.
+    """
 
     up_to: int = 1
     fail_at: int = 1
 
 
 class BlastRadius(Struct, frozen=True, kw_only=True):
-    """At most so many members may be under a fault at once; the smaller of the two counts."""
+    """The most members that may be under a fault at once, as a number or a share. The smaller limit applies."""
 
     members: int | None = None
     share: Ratio | None = None
 
 
 class Scenario(Struct, frozen=True, kw_only=True):
-    """One scenario: what normal is, what is done to the mesh, what is demanded of it, and when to stop.
+    """A chaos experiment: the steady state, the faults to inject, the objectives and the abort conditions.
 
-    ``spread``: the window after the baseline in which the first fault strikes; each run strikes at another moment of it.
+    ``spread`` is the injection window after the baseline. Each run injects its first fault at a different offset in it.
     """
 
     id: str
@@ -199,15 +203,16 @@ class Scenario(Struct, frozen=True, kw_only=True):
 
     @property
     def quiet(self) -> bool:
-        """Whether no step injects a fault: the mesh is only watched, and what it does is its own doing."""
+        """Whether no step injects a fault, so that the system is only observed."""
         return not any(map(injects, self.steps))
 
     def indicator(self, name: str) -> Indicator:
+        """Return the scenario's indicator with the given name."""
         return next(indicator for indicator in self.indicators if indicator.name == name)
 
 
 def injects(step: Step) -> bool:
-    """Whether a step is a fault, or holds one."""
+    """Return whether a step is a fault step or contains one."""
     match step:
         case ParallelStep():
             return any(injects(one) for branch in step.branches for one in branch)
@@ -217,10 +222,11 @@ def injects(step: Step) -> bool:
 
 
 class ScenarioFile(Struct, frozen=True, kw_only=True):
-    """A whole document. ``environment`` is the path it names, as written; ``digest`` is of the bytes that were read.
+    """The frozen contents of a scenario file.
 
-    ``was``: by its id, which id a renamed scenario had before. It is no part of the scenario: the same is run under both names.
-    ``indicators``: all that the file defines, used or not. ``good_when_down``: those that ``calibrate`` expects to stay good.
+    ``environment`` is the path as written in the file, and ``digest`` is the hash of the file's bytes. ``was`` maps a renamed
+    scenario's id to its previous id; it is kept outside the scenario, because a rename does not change what runs.
+    ``indicators`` includes unused ones. ``good_when_down`` names those that ``calibrate`` expects to stay good.
     """
 
     path: str

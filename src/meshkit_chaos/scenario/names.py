@@ -1,7 +1,7 @@
-"""Names that people write for people and things: owners, teams, modules, tags. When two are the same, and when one must ask.
+"""Comparison of user-written names of owners, teams, modules and tags.
 
-``same_name`` is as people read: case, the form of a letter and the kind of a blank make no difference. ``alike`` names may be
-one, as *mesh-team* and *Mesh Team* or *Jörg* and *Joerg* are: nothing takes them for the same, and lint asks. Pure.
+Names are the same if they differ only in case, Unicode form or white space. Names such as *mesh-team* and *Mesh Team*, or
+*Jörg* and *Joerg*, are only similar: they count as different, and lint warns about them.
 """
 
 from __future__ import annotations
@@ -13,36 +13,37 @@ from typing import Final
 
 _INVISIBLE: Final = frozenset({"Cc", "Cf"})
 _PICTURE_OR_TEXT: Final = range(0xFE00, 0xFE10)
-"""Variation selectors: which drawing of a character is meant."""
+"""Code points that only select how the previous character is drawn."""
 _SPELT_OUT: Final = str.maketrans({"ä": "ae", "ö": "oe", "ü": "ue", "å": "aa", "ø": "oe", "æ": "ae", "œ": "oe", "ı": "i"})
 
 
 def name_key(name: str) -> str:
-    """What all spellings of one name have in common: equal for two names that are the same, and for no others."""
+    """Normalise a name's case, Unicode form and white space, so that equal keys mean the same name."""
     if name.isascii() and name.isprintable():
         return " ".join(name.split()).lower()
     words = " ".join(unicodedata.normalize("NFKC", name).split())
     seen = "".join(one for one in words if unicodedata.category(one) not in _INVISIBLE and ord(one) not in _PICTURE_OR_TEXT)
     folded = unicodedata.normalize("NFKC", seen.casefold())
-    return folded.replace("i\N{COMBINING DOT ABOVE}", "i").strip()  # what becomes of the Turkish capital
+    return folded.replace("i\N{COMBINING DOT ABOVE}", "i").strip()  # case folding of the Turkish İ
 
 
 def same_name(one: str, other: str) -> bool:
+    """Return whether two names are equal, ignoring case, Unicode form and white space."""
     return name_key(one) == name_key(other)
 
 
 def any_same(names: Iterable[str], others: Iterable[str]) -> bool:
-    """Whether a name stands in both."""
+    """Return whether any name is in both collections, ignoring case, Unicode form and white space."""
     return not {name_key(name) for name in names}.isdisjoint(name_key(other) for other in others)
 
 
 def name_like(name: str, pattern: str) -> bool:
-    """Whether a name fits a glob, however both are spelt."""
+    """Return whether a name matches a glob pattern, ignoring case, Unicode form and white space."""
     return fnmatchcase(name_key(name), name_key(pattern))
 
 
 def one_spelling(names: Iterable[str]) -> dict[str, str]:
-    """By its key, how each name is written where it stands first."""
+    """Map the normalised key of each name to the first spelling of it in ``names``."""
     found: dict[str, str] = {}
     for name in names:
         found.setdefault(name_key(name), name)
@@ -50,11 +51,12 @@ def one_spelling(names: Iterable[str]) -> dict[str, str]:
 
 
 def alike(one: str, other: str) -> bool:
-    """Whether two names that are not the same may be meant to be: marks, signs and the order of words apart."""
+    """Return whether two different names match once accents, punctuation and word order are ignored."""
     return not same_name(one, other) and not _skeletons(one).isdisjoint(_skeletons(other))
 
 
 def _skeletons(name: str) -> set[str]:
+    """Return a name's forms without accents and punctuation, with its words in original and in sorted order."""
     key = name_key(name)
     found = set()
     for written in (key, key.translate(_SPELT_OUT)):

@@ -1,4 +1,4 @@
-"""What somebody may have meant by a name that is not known."""
+"""Fuzzy matching of an unknown name against known names, for "did you mean" hints."""
 
 from __future__ import annotations
 
@@ -7,5 +7,5 @@ from typing import Any
 
 
 def close_names(written: str, names: Any, *, cutoff: float = 0.6) -> list[str]:
-    """The one name that looks most like what was written, if any does."""
+    """Return a list with the name most similar to ``written``, or an empty list if none is similar enough."""
     return difflib.get_close_matches(written, names, n=1, cutoff=cutoff)

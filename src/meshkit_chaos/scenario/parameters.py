@@ -1,4 +1,4 @@
-"""A fault's parameters, as a step gives them: checked against the catalogue, completed by its defaults."""
+"""Validation of a fault step's parameters against the fault catalogue, which also supplies their defaults."""
 
 from __future__ import annotations
 
@@ -11,7 +11,10 @@ from meshkit_chaos.scenario.findings import At
 
 
 def fault_parameters(kind: str, given: Mapping[str, ParameterValue], *, at: At) -> dict[str, ParameterValue]:
-    """The parameters of a step; ``at`` is the step."""
+    """Return a step's fault parameters with defaults applied, and report an unknown fault or invalid parameters.
+
+    ``at`` is the location of the step.
+    """
     fault = CATALOGUE.get(kind)
     if broken := plugin_error(kind):
         at.below("fault").say("MC143", broken.message, hint=broken.hint)
@@ -25,7 +28,10 @@ def fault_parameters(kind: str, given: Mapping[str, ParameterValue], *, at: At) 
 
 
 def checked_parameters(fault: Fault, given: Mapping[str, ParameterValue], *, at: At) -> dict[str, ParameterValue]:
-    """Every parameter of the fault with its value; ``at`` is the mapping of parameters."""
+    """Return the valid parameters of a fault with defaults applied, and report unknown, missing and invalid ones.
+
+    ``at`` is the location of the parameter mapping.
+    """
     declared = {parameter.name: parameter for parameter in fault.parameters}
     wrong = False
     for name in given:
@@ -65,6 +71,6 @@ def value_hint(parameter: Parameter) -> str:
 
 
 def _example(fault: Fault, name: str) -> str:
-    """The value that the fault's own example gives a parameter; empty where it gives none."""
+    """Return a parameter's value in the fault's documented example, or an empty string if it has none."""
     found = re.search(rf"[{{ ]{name}: ([^,}}\n]+)", fault.example)
     return found[1] if found else ""

@@ -1,7 +1,4 @@
-"""Which probes a query reads: the series that probes leave, told from those that members export.
-
-Takes a parsed query and the names of probes; gives names, in the order in which the probes are written.
-"""
+"""Analysis of which probes a PromQL query reads, as opposed to metrics that members export."""
 
 from __future__ import annotations
 
@@ -16,16 +13,16 @@ _OURS: Final = "member"
 
 
 def probes_read(query: promql.Query, probes: Iterable[str]) -> tuple[str, ...]:
-    """Every probe that the query names and reads; none for one that takes the series of whatever is probed."""
+    """Return the ``probes`` that a query reads, in their given order. Empty if the query names no probe."""
     if not named_probes(query):
         return ()
     return tuple(probe for probe in probes if any(_reads(selector, probe) for selector in query.selectors))
 
 
 def connect_only_probes(indicator: Indicator, indicators: Iterable[Indicator]) -> tuple[str, ...]:
-    """The probes among ``indicators`` that ``indicator`` reads and that only open a TCP connection.
+    """Return the connect-only TCP probes, among those of ``indicators``, that ``indicator`` reads.
 
-    The kernel completes the handshake for a listening process, so such a probe succeeds even if the process does not run.
+    The kernel completes the handshake for a listening process, so such a probe succeeds even if the process is frozen.
     """
     probes = [one.probe for one in indicators if one.probe is not None]
     names = [probe.name for probe in probes if isinstance(probe.check, TcpCheck) and probe.check.expect is None]
@@ -37,7 +34,7 @@ def connect_only_probes(indicator: Indicator, indicators: Iterable[Indicator]) -
 
 
 def reads_only(query: promql.Query, probes: Iterable[str]) -> bool:
-    """Whether all that the query reads is left by probes of these."""
+    """Return whether every selector of a query reads a series of one of the given probes."""
     known = tuple(probes)
     selectors = tuple(query.selectors)
     return bool(selectors) and all(
@@ -46,7 +43,7 @@ def reads_only(query: promql.Query, probes: Iterable[str]) -> bool:
 
 
 def named_probes(query: promql.Query) -> tuple[tuple[promql.Selector, promql.Matcher], ...]:
-    """Where a query says by name which probe's series it wants."""
+    """Return each matcher of a query that selects a probe by name, together with its selector."""
     return tuple(
         (selector, matcher)
         for selector in query.selectors
@@ -57,6 +54,7 @@ def named_probes(query: promql.Query) -> tuple[tuple[promql.Selector, promql.Mat
 
 
 def _reads(selector: promql.Selector, probe: str) -> bool:
+    """Return whether a selector matches any series of the named probe."""
     return any(
         selector.metric in {"", metric}
         and all(

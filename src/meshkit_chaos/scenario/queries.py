@@ -1,4 +1,4 @@
-"""What lint needs to know of a query: whether it can be read, and what its shape says about what it can show."""
+"""Static analysis of PromQL queries for lint: whether they parse, and what results they can return."""
 
 from __future__ import annotations
 
@@ -11,9 +11,11 @@ from meshkit_chaos.slo import Band
 
 
 class QueryFacts(Struct, frozen=True, kw_only=True):
-    """``filters``: why a comparison removes the bad values, if one does. ``longest_window_ns``: 0 without a range window.
+    """The properties of a parsed PromQL query that lint rules need.
 
-    ``counter``: the query is a plain selector of one metric, as an event indicator needs it.
+    ``filters`` explains how a comparison removes the bad values, if one does. ``longest_window_ns`` is 0 without a range
+    selector. ``single`` means that the query returns at most one series. ``counter`` means that it is a plain selector of one
+    metric, as an event indicator requires.
     """
 
     query: promql.Query
@@ -24,26 +26,26 @@ class QueryFacts(Struct, frozen=True, kw_only=True):
     counter: bool
 
     def pointless(self, band: Band) -> str | None:
-        """Why the value can never be bad, or never good, whatever the data."""
+        """Return why the query can never be bad, or never be good, under a threshold. None if it can be both."""
         never = promql.never_bad(self.query, band) or promql.never_good(self.query, band)
         return never or self.filters or promql.fills_missing(self.query)
 
     @property
     def always_fires(self) -> str | None:
-        """Why the query, as an alert expression, returns something whenever it has data."""
+        """Why the query, used as an alert, would fire whenever it has data. None if it would not."""
         if any(map(is_filter, walk(self.query.root))) and self.query.kind == "vector":
             return None
         return "this alert has no comparison that filters its series, so it fires whenever it has data and can never be good"
 
 
 class Unreadable(Struct, frozen=True):
-    """``reason`` is one sentence."""
+    """The result for a PromQL query that cannot be parsed, with the reason in one sentence."""
 
     reason: str
 
 
 def query_facts(text: str) -> QueryFacts | Unreadable:
-    """Read a query. Anything that the subset does not hold is unreadable, by name."""
+    """Parse and analyse a PromQL query. A query outside the supported subset gives ``InvalidQuery``."""
     try:
         query = promql.parse(text)
     except promql.PromQLError as error:

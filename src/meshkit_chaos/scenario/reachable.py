@@ -1,4 +1,4 @@
-"""What the templates of checks may refer to in an environment: what every member of it has."""
+"""The template names that are valid for every member of an environment."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from meshkit_chaos.scenario.templates import TemplateValues
 
 
 def known_in(environment: EnvironmentDescription) -> TemplateValues:
-    """Everything that is there for all members."""
+    """Return the names that templates may refer to for every member of an environment."""
     ports = [frozenset(member.ports) for member in environment.members]
     return TemplateValues(
         ports=frozenset.intersection(*ports) if ports else frozenset(),
@@ -24,6 +24,6 @@ def known_in(environment: EnvironmentDescription) -> TemplateValues:
 
 
 def places_of(other: ClientDescription | DependencyDescription, host: str, ports: Mapping[str, str]) -> dict[str, str]:
-    """How everybody in the environment is told where a client or a dependency is: template → text."""
+    """Return the values of the host and port templates of a client or dependency, by template name."""
     about = f"{'client' if isinstance(other, ClientDescription) else 'dependency'}.{other.name}"
     return {f"{about}.host": host, **{f"{about}.port.{name}": number for name, number in ports.items()}}

@@ -1,6 +1,6 @@
-"""The reference of both documents and of the lint rules, as Markdown.
+"""Generation of the Markdown reference for the YAML file formats and the lint rules.
 
-Made from the grammar and the rule table, so that it cannot say anything else than they do.
+It is built from the schemas and the rule table, so that it always matches them.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ _OPENINGS: Final[dict[DocumentKind, str]] = {
 
 
 def grammar_reference() -> str:
-    """``docs/reference/grammar.md``: every key of both documents with its type, default and meaning."""
+    """Return ``docs/reference/grammar.md``: every key of each file format, with its type, default and meaning."""
     parts = [_MADE, "# Scenario and environment files\n", _VALUES]
     told: set[str] = set()
     for document, opening in _OPENINGS.items():
@@ -59,7 +59,7 @@ def grammar_reference() -> str:
 
 
 def rules_reference() -> str:
-    """``docs/reference/rules.md``: every lint rule with its reason and its examples."""
+    """Return ``docs/reference/rules.md``: every lint rule, with its reason and examples."""
     parts = [_MADE, "# Lint rules\n"]
     for rule in RULES.values():
         parts.append(f"## {rule.id} {rule.name}\n")
@@ -69,7 +69,7 @@ def rules_reference() -> str:
 
 
 def document_tables(schema: dict[str, Any], told: set[str]) -> Iterator[str]:
-    """The tables of one document. What several documents use is told once: ``told`` grows."""
+    """Yield the Markdown tables for one file format. Definitions in ``documented`` are skipped, and new ones added."""
     definitions = schema["definitions"]
     yield _table(schema, first="version")
     for name in _reached(schema, definitions):
@@ -81,7 +81,7 @@ def document_tables(schema: dict[str, Any], told: set[str]) -> Iterator[str]:
 
 
 def _reached(schema: dict[str, Any], definitions: dict[str, Any]) -> list[str]:
-    """The definitions in the order in which a reader meets them."""
+    """Return the names of the definitions that a schema refers to, in depth-first order."""
     order: list[str] = []
     waiting = list(_references(schema.get("properties", {})))
     while waiting:
@@ -93,6 +93,7 @@ def _reached(schema: dict[str, Any], definitions: dict[str, Any]) -> list[str]:
 
 
 def _references(value: Any) -> Iterator[str]:
+    """Yield the definition name of every ``$ref`` in a JSON Schema fragment."""
     if isinstance(value, dict):
         if isinstance(target := value.get("$ref"), str):
             yield target.rpartition("/")[2]
@@ -104,6 +105,7 @@ def _references(value: Any) -> Iterator[str]:
 
 
 def _table(schema: dict[str, Any], *, first: str) -> str:
+    """Render an object schema as a Markdown table: the key ``first``, then required keys, then the rest."""
     needed = schema.get("required", [])
     keys = sorted(schema["properties"], key=lambda name: (name != first, name not in needed))
     rows = [_row(name, schema["properties"][name], needed=name in needed) for name in keys]
@@ -111,6 +113,7 @@ def _table(schema: dict[str, Any], *, first: str) -> str:
 
 
 def _row(name: str, schema: dict[str, Any], *, needed: bool) -> str:
+    """Render one key as a Markdown table row with its type, default and meaning."""
     default = "**required**" if needed else f"`{flow(schema['default'])}`" if "default" in schema else ""
     examples = [f"`{flow(example)}`" for example in schema.get("examples", ())]
     meaning = schema.get("description", "") + (f" Example: {', '.join(examples)}." if examples else "")
@@ -118,6 +121,7 @@ def _row(name: str, schema: dict[str, Any], *, needed: bool) -> str:
 
 
 def _type(schema: dict[str, Any]) -> str:
+    """Describe the type of a JSON Schema in Markdown, with links to referenced definitions."""
     if "allOf" in schema:
         return _type(schema["allOf"][0])
     if "$ref" in schema:
@@ -136,6 +140,7 @@ def _type(schema: dict[str, Any]) -> str:
 
 
 def _plain_type(schema: dict[str, Any]) -> str:
+    """Describe a JSON Schema in Markdown by its ``type`` keyword."""
     match schema.get("type"):
         case "array":
             items = _type(schema["items"])
@@ -152,11 +157,12 @@ def _plain_type(schema: dict[str, Any]) -> str:
 
 
 def _words(name: str) -> str:
-    """``SteadyState`` as ``steady state``."""
+    """Convert a name such as ``SteadyState`` to ``steady state``."""
     return "".join(f" {letter.lower()}" if letter.isupper() else letter for letter in name).strip()
 
 
 def _faults() -> Iterator[str]:
+    """Yield the Markdown section that lists every fault with an example."""
     yield "## Faults\n"
     for fault in CATALOGUE.values():
         yield f"### {fault.kind}\n\n{fault.summary} The fault counts as effective if {fault.effect_doc}.\n"

@@ -1,4 +1,4 @@
-"""A reason why a scenario cannot run in an environment, with its place in the scenario. Whoever plans finds them."""
+"""The type for a reason why a scenario cannot run in an environment, shared by the planner and lint."""
 
 from __future__ import annotations
 
@@ -11,7 +11,10 @@ from meshkit_chaos.scenario.model import Scenario
 
 
 class PlanRefusal(Struct, frozen=True, kw_only=True):
-    """``step``: the id of the step that it is about, and ``key`` which key of it; both empty for the whole scenario."""
+    """A reason why a scenario cannot run in an environment.
+
+    ``step`` and ``key`` identify the step and the key that cause it. Both are empty if it concerns the whole scenario.
+    """
 
     reason: str
     step: str = ""
@@ -24,4 +27,4 @@ class PlanRefusal(Struct, frozen=True, kw_only=True):
 
 
 Refuse = Callable[[Scenario, EnvironmentDescription], Iterable[PlanRefusal]]
-"""Finds every reason against a run, from the documents alone."""
+"""A function that finds every reason why a scenario cannot run in an environment, from their files alone."""

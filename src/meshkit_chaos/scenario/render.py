@@ -1,4 +1,4 @@
-"""Problems as text: for people at a terminal, with the line and a caret, and for GitHub's annotations."""
+"""Formatting of lint problems, for a terminal (with the source line and a caret) and as GitHub annotations."""
 
 from __future__ import annotations
 
@@ -12,14 +12,17 @@ from meshkit_chaos.text_files import plain_utf8
 _WIDEST: Final = 160
 _AGENT_COMMAND: Final = re.compile(r"##(?=(?:vso)?\[)", re.IGNORECASE)
 _JOINING: Final = frozenset("\u200c\u200d\u200e\u200f\u061c")
-"""Persian, Hebrew and joined emoji are written with these, and no terminal acts on them."""
+"""Joiners and direction marks, which Persian, Hebrew and emoji need and which terminals do not act on."""
 _UNSEEN: Final = frozenset({"MC405"})
-"""Where a secret was written: a line that such a problem is about is not shown, for this one or any other."""
-_LONGEST: Final = 4_000_000  # what lies behind was not read either
+"""Rules that report a literal secret. The source line of such a problem is never shown, for any problem."""
+_LONGEST: Final = 4_000_000  # the loader does not read beyond this either
 
 
 def render_problems(problems: Iterable[Problem], sources: Mapping[str, bytes]) -> str:
-    """Each problem with the line that it is about, where ``sources`` (bytes by path) has it and no secret is in it."""
+    """Format problems for a terminal, each with its source line unless that line contains a secret.
+
+    ``sources`` maps each path to the file's bytes.
+    """
     lines: dict[str, list[str]] = {}
     blocks: list[str] = []
     every = tuple(problems)
@@ -35,6 +38,7 @@ def render_problems(problems: Iterable[Problem], sources: Mapping[str, bytes]) -
 
 
 def _block(problem: Problem, lines: list[str]) -> str:
+    """Format one problem with its source line, a caret and its hint."""
     head = f"{shown(problem.place)}: {problem.severity}: {shown(problem.message)} [{problem.rule}]\n"
     hint = f"  hint: {shown(problem.hint)}\n" if problem.hint else ""
     if not 0 < problem.line <= len(lines):
@@ -45,15 +49,16 @@ def _block(problem: Problem, lines: list[str]) -> str:
 
 
 def _excerpt(line: str, column: int) -> tuple[str, str]:
-    """The line before and from the column, made short and harmless; tabs count as one column."""
+    """Return a line's text before and from a column, shortened and sanitised. A tab counts as one column."""
     start = max(0, column - _WIDEST // 2)
     before, after = line[start : column - 1], line[column - 1 : start + _WIDEST]
     return shown(before), shown(after)
 
 
 def shown(text: str) -> str:
-    """Put a visible sign for every character that a terminal would act on, and for the mark of a CI agent's command (``##[``,
-    ``##vso[``). The length stays.
+    """Replace control characters and CI command prefixes (``##[``, ``##vso[``) with visible placeholders.
+
+    Each character is replaced by exactly one, so that columns stay aligned.
     """
     text = _AGENT_COMMAND.sub("··", text)
     text = text.replace("\t", " ").rstrip("\r\n")
@@ -61,11 +66,12 @@ def shown(text: str) -> str:
 
 
 def github_annotations(problems: Iterable[Problem]) -> str:
-    """One workflow command a problem, escaped so that no message can hold a second one."""
+    """Format each problem as a GitHub workflow command, escaped so that a message cannot inject another command."""
     return "".join(_annotation(problem) for problem in problems)
 
 
 def _annotation(problem: Problem) -> str:
+    """Format one problem as a GitHub workflow command."""
     place = f",line={problem.line},col={problem.column}" if problem.line else ""
     hint = f" (hint: {problem.hint})" if problem.hint else ""
     message = f"{problem.message}{hint} [{problem.rule}]"
@@ -73,8 +79,10 @@ def _annotation(problem: Problem) -> str:
 
 
 def _data(text: str) -> str:
+    """Escape the message of a GitHub workflow command."""
     return text.replace("%", "%25").replace("\r", "%0D").replace("\n", "%0A")
 
 
 def _property(text: str) -> str:
+    """Escape a property value of a GitHub workflow command."""
     return _data(text).replace(":", "%3A").replace(",", "%2C")

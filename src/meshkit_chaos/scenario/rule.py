@@ -1,4 +1,4 @@
-"""What a rule of ``lint`` is: an id, what it holds, why, and an example of each kind."""
+"""The type that defines a lint rule."""
 
 from __future__ import annotations
 
@@ -8,7 +8,10 @@ from meshkit_chaos.errors import Severity
 
 
 class Rule(Struct, frozen=True, kw_only=True):
-    """``severity`` is the usual one; where a rule has both, the text of the reason says when."""
+    """A lint rule: its id, name and reason, with an incorrect and a correct example.
+
+    ``severity`` is the default. If a rule can be either an error or a warning, ``reason`` explains when.
+    """
 
     id: str
     name: str

@@ -1,6 +1,6 @@
-"""Every rule of ``lint``, by its id: what it holds, why, and an example of each kind.
+"""The table of all lint rules, by id.
 
-The table is data: a command and the documentation print it, and the tests hold a document that breaks each rule.
+The CLI and the documentation print this table, and the tests contain a file that violates each rule.
 """
 
 from __future__ import annotations

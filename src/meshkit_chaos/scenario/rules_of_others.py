@@ -1,4 +1,4 @@
-"""The rules for documents beside scenarios and environments: tests of scenarios, policies, overrides, routes."""
+"""The lint rules for scenario tests, gate policies, overrides and notification routes."""
 
 from __future__ import annotations
 

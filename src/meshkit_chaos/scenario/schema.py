@@ -1,7 +1,6 @@
-"""JSON Schema of the documents, for editors and other tools: draft 7, which all of them know.
+"""Generation of JSON Schema for the YAML files, in draft 7, which all editors support.
 
-Made from the grammar. It holds the structure; what needs more than one place to be seen (references, queries, the environment)
-only lint can tell.
+The schema covers only structure. References, queries and the fit with an environment are checked by lint.
 """
 
 from __future__ import annotations
@@ -32,11 +31,12 @@ _ONE_CHECK: Final = ("CheckText", "ProbeText", "ReadyText", "SightingText")
 
 
 def _name(model: str) -> str:
+    """Return the name of a model's JSON Schema definition: its class name without ``Text``."""
     return model.removesuffix("Text")
 
 
 def json_schema(document: DocumentKind) -> dict[str, Any]:
-    """The schema of one kind of document, as plain JSON values."""
+    """Return the JSON Schema of scenario, environment or test files, as plain JSON values."""
     title = f"meshkit-chaos {document}"
     schema = model_schema(_MODELS[document], title=title) if document in _MODELS else _of_all_kinds(title)
     definitions = schema["definitions"]
@@ -56,7 +56,7 @@ def json_schema(document: DocumentKind) -> dict[str, Any]:
 
 
 def _alternative_keys(model: type[Strict]) -> Iterator[tuple[str, tuple[str, ...]]]:
-    """The mappings below ``model`` that take exactly one of some keys, with those keys."""
+    """Yield the definition name and keys of each subclass of ``model`` that requires exactly one of several keys."""
     for below in model.__subclasses__():
         if keys := getattr(below, "ONE_OF", ()):
             yield _name(below.__name__), keys
@@ -64,7 +64,7 @@ def _alternative_keys(model: type[Strict]) -> Iterator[tuple[str, tuple[str, ...
 
 
 def _of_all_kinds(title: str) -> dict[str, Any]:
-    """One mapping with the keys of every kind. Lint tells those that do not fit a document's own kind."""
+    """Return one schema with the keys of every environment kind. Lint reports keys that do not fit a file's kind."""
     schemas = [model_schema(document_of(name).grammar, title=title) for name in KINDS]
     keys = dict.fromkeys(key for one in schemas for key in one["properties"])
     properties = {key: _any_of([one["properties"][key] for one in schemas if key in one["properties"]]) for key in keys}
@@ -77,7 +77,7 @@ def _of_all_kinds(title: str) -> dict[str, Any]:
 
 
 def _any_of(meanings: list[dict[str, Any]]) -> dict[str, Any]:
-    """A key that several kinds have: it takes the forms of all, and is explained by each."""
+    """Merge the schemas that several environment kinds have for one key, keeping all variants and descriptions."""
     forms = [{word: said for word, said in one.items() if word not in _NOTES} for one in meanings]
     forms = [form for number, form in enumerate(forms) if form not in forms[:number]]
     notes = {word: said for word, said in meanings[0].items() if word in _NOTES}
@@ -86,7 +86,7 @@ def _any_of(meanings: list[dict[str, Any]]) -> dict[str, Any]:
 
 
 def model_schema(model: type[Strict], *, title: str) -> dict[str, Any]:
-    """The schema of a grammar's model, before what pydantic cannot say of it is added."""
+    """Return the draft 7 JSON Schema of a model, without the constraints that pydantic cannot express."""
     raw = json.loads(_as_pydantic_has_it(model))
     definitions = {_name(name): _draft_7(schema) for name, schema in sorted(raw.pop("$defs", {}).items())}
     body = _draft_7(raw)
@@ -96,12 +96,12 @@ def model_schema(model: type[Strict], *, title: str) -> dict[str, Any]:
 
 @cache
 def _as_pydantic_has_it(model: type[Strict]) -> str:
-    """As text, so that each caller changes a copy of its own."""
+    """Return pydantic's JSON Schema of a model as a string, so that callers cannot modify the cached value."""
     return json.dumps(GenerateJsonSchema(ref_template="#/definitions/{model}").generate(schema_of(model)))
 
 
 def _draft_7(schema: Any) -> Any:
-    """Say the same in draft 7: no null (a key is there or not), no siblings of ``$ref``, titles that name kinds, not keys."""
+    """Convert a pydantic schema to draft 7, without nulls or siblings of ``$ref``, and with type names as titles."""
     if isinstance(schema, list):
         return [_draft_7(item) for item in schema]
     if not isinstance(schema, dict):
@@ -123,6 +123,7 @@ def _draft_7(schema: Any) -> Any:
 
 
 def _without_null(schema: dict[str, Any]) -> dict[str, Any]:
+    """Return a JSON Schema without the ``null`` variant of its ``anyOf``."""
     forms = [form for form in schema.get("anyOf", ()) if form != {"type": "null"}]
     if "anyOf" not in schema or len(forms) == len(schema["anyOf"]):
         return schema
@@ -131,6 +132,6 @@ def _without_null(schema: dict[str, Any]) -> dict[str, Any]:
 
 
 def _allow_single_steps(parallel: dict[str, Any]) -> None:
-    """A branch may be one step instead of a list; the grammar turns the one into the other before it looks."""
+    """Change the ``parallel`` schema so that a branch may be a single step, as the loader allows."""
     items = parallel["properties"]["parallel"]["items"]
     parallel["properties"]["parallel"]["items"] = {"anyOf": [items["items"], items]}

@@ -7,12 +7,15 @@ from meshkit_chaos.scenario.environment import EnvironmentDescription
 
 
 def job_of(environment: EnvironmentDescription) -> str:
-    """The members' job where they are scraped directly, which includes every scenario test."""
+    """Return the members' ``job`` label for direct scraping, which scenario tests always use."""
     return (environment.metrics.job if environment.metrics is not None else "") or environment.name
 
 
 def scrape_config_of(environment: EnvironmentDescription) -> ScrapeConfig:
-    """Members share one job. Each client and each dependency is a job of its own. Addresses are known only in a run."""
+    """Return the scrape labels of an environment, without addresses, which are known only during a run.
+
+    Members share one job, and each client and dependency has its own.
+    """
     metrics = environment.metrics
     if metrics is not None and metrics.external is not None:
         return ScrapeConfig(member_label=metrics.external.member_label)

@@ -1,10 +1,8 @@
-"""A new scenario from a few words: a fault, a target, and service level objectives as one line each.
+"""Parsing of command-line arguments into a new scenario, and its formatting as YAML.
 
-Takes texts as they stand on a command line; gives the parts of a scenario, and its text. Refuses (ValueError) what cannot be
-read, with what was expected.
-
-An objective is ``QUERY BAND within 5s`` (``… within 5s of the revert``), or ``QUERY BAND during PHASE``; in place of query and
-band, the name of an indicator that the document has.
+An objective is written ``QUERY THRESHOLD within 5s`` (optionally followed by ``of the revert``) or ``QUERY THRESHOLD during
+PHASE``. The name of an existing indicator can replace the query and threshold. Invalid input raises ValueError with the
+expected form.
 """
 
 from __future__ import annotations
@@ -33,13 +31,13 @@ _BAND: Final = re.compile(
 )
 _EXPECTED: Final = "expected 'QUERY THRESHOLD within DURATION', such as 'sum(etcd_server_is_leader) == 1 within 5s'"
 SPREAD: Final = "10s"
-"""Long enough for the cycles that most meshes have: leases and their renewal."""
+"""An injection window that covers the periodic cycles of most systems, such as lease renewal."""
 _TARGET_KEYS: Final = ("role", "not_role", "names", "count", "share", "dependency")
 _TARGET_EXPECTED: Final = "expected role=NAME, not_role=NAME, names=A,B, count=N, share=N% or dependency=NAME"
 
 
 class Demand(Struct, frozen=True, kw_only=True):
-    """One objective. ``query`` and ``band`` are None where ``indicator`` names one that the document has."""
+    """An objective from the command line. ``query`` and ``band`` are None if it uses an existing indicator."""
 
     form: Form
     indicator: str
@@ -49,14 +47,17 @@ class Demand(Struct, frozen=True, kw_only=True):
     phase: str | None = None
 
     def text(self) -> str:
-        """As an item of ``objectives``."""
+        """Format the objective as an item of the ``objectives`` list."""
         rest = f"within: {self.within}" if self.within is not None else f"during: {self.phase}"
         return f"- {{{self.form}: {self.indicator}, {rest}}}"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Sketch:
-    """``hold`` None: the fault is over once injected, or stays until the rollback."""
+    """A new scenario with one fault, as specified on the command line.
+
+    If ``hold`` is None, the fault ends immediately or stays active until the rollback.
+    """
 
     id: str
     title: str
@@ -67,9 +68,9 @@ class Sketch:
     parameters: Mapping[str, str] = field(default_factory=dict)
 
     def text(self, *, steady_state: bool, spread: bool = False) -> str:
-        """The scenario as an item of ``scenarios``.
+        """Format the scenario as an item of the ``scenarios`` list.
 
-        ``steady_state``: it must say itself what normal is. ``spread``: and in which window it strikes.
+        ``steady_state`` and ``spread`` add those keys, for a file whose defaults do not set them.
         """
         hold = f", hold: {self.hold}" if self.hold is not None else ""
         given = ", ".join(f"{key}: {value}" for key, value in self.parameters.items())
@@ -87,7 +88,7 @@ class Sketch:
         return "\n".join([*lines, *(f"    {demand.text()}" for demand in self.demands)]) + "\n"
 
     def indicators(self) -> tuple[str, ...]:
-        """Each new indicator as a key of ``indicators``."""
+        """Format each new indicator as an entry of the ``indicators`` mapping."""
         new = {demand.indicator: demand for demand in self.demands if demand.query is not None}
         return tuple(
             f'{name}:\n  promql: {quoted(str(demand.query))}\n  good: "{demand.band}"\n' for name, demand in new.items()
@@ -95,7 +96,10 @@ class Sketch:
 
 
 def read_demand(text: str, known: Mapping[str, tuple[str, Band] | None]) -> Demand:
-    """Read one objective. ``known``: the document's indicators by name, with query and band where they matter."""
+    """Parse a one-line objective such as ``sum(up) == 3 within 5s``. Raises ValueError if it is invalid.
+
+    ``known`` maps the file's indicators to their query and threshold, so that an identical one is reused.
+    """
     found = _TAIL.fullmatch(text.strip())
     if found is None:
         raise ValueError(f"{text!r} has neither `within` nor `during`; {_EXPECTED}")
@@ -114,6 +118,7 @@ def read_demand(text: str, known: Mapping[str, tuple[str, Band] | None]) -> Dema
 
 
 def _query_and_band(what: str, known: Mapping[str, object]) -> tuple[str, Band]:
+    """Split text such as ``sum(up) == 3`` into a query and a threshold. Raises ValueError if it is invalid."""
     found = _BAND.fullmatch(what)
     if found is None:
         near = close_names(what, list(known))
@@ -127,6 +132,7 @@ def _query_and_band(what: str, known: Mapping[str, object]) -> tuple[str, Band]:
 
 
 def _new_name(query: str, known: Mapping[str, object]) -> str:
+    """Derive an unused indicator name from the first metric of a query."""
     metrics = promql.parse(query).metric_names
     name = re.sub(r"[^a-z0-9]+", "-", (metrics[0] if metrics else "indicator").lower()).strip("-")[:60] or "indicator"
     numbered = (f"{name}-{number}" for number in range(2, 1000))
@@ -134,7 +140,7 @@ def _new_name(query: str, known: Mapping[str, object]) -> str:
 
 
 def read_target(texts: Sequence[str]) -> dict[str, str]:
-    """Read ``role=leader``, ``count=1`` and the like into the target's keys, with values as YAML."""
+    """Parse arguments such as ``role=leader`` into target keys with YAML-formatted values. Raises ValueError."""
     target: dict[str, str] = {}
     for text in texts:
         key, equals, value = text.partition("=")
@@ -153,6 +159,7 @@ def read_target(texts: Sequence[str]) -> dict[str, str]:
 
 
 def _target_value(key: str, value: str) -> str:
+    """Validate the value of a target key and format it as YAML. Raises ValueError if it is invalid."""
     match key:
         case "count":
             if not value.isdecimal() or not 1 <= int(value) <= 1000:
@@ -166,7 +173,10 @@ def _target_value(key: str, value: str) -> str:
 
 
 def read_parameters(texts: Sequence[str]) -> dict[str, str]:
-    """Read ``delay=100ms`` and the like into a fault's parameters, with values as YAML. Whether they fit is for lint to say."""
+    """Parse arguments such as ``delay=100ms`` into fault parameters with YAML-formatted values.
+
+    Lint later checks whether the fault accepts them.
+    """
     given: dict[str, str] = {}
     for text in texts:
         key, equals, value = (part.strip() for part in text.partition("="))
@@ -179,7 +189,7 @@ def read_parameters(texts: Sequence[str]) -> dict[str, str]:
 
 
 def read_fault(kind: str) -> str:
-    """The fault, if there is one of that name."""
+    """Return the name if the catalogue has such a fault. Otherwise, raise ValueError with a suggestion."""
     if kind in CATALOGUE:
         return kind
     if broken := plugin_error(kind):
@@ -191,7 +201,7 @@ def read_fault(kind: str) -> str:
 
 
 def read_id(name: str, taken: Sequence[str]) -> str:
-    """The scenario's id, if it is one and is free."""
+    """Return the name if it is a valid, unused scenario id. Raises ValueError otherwise."""
     if not IDENTIFIER.fullmatch(name):
         raise ValueError(f"{name!r} is not a valid id; expected at most 64 lower-case letters, digits and '-'")
     if name in taken:

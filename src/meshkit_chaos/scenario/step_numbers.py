@@ -1,4 +1,4 @@
-"""How many steps a scenario becomes: a value for lint and plan, which needs no grammar."""
+"""The number of steps that a scenario expands to, and its limit. Lint and the planner share both."""
 
 from __future__ import annotations
 
@@ -7,11 +7,11 @@ from typing import Final
 from meshkit_chaos.scenario.model import FaultStep, ParallelStep, Ramp, RepeatStep, Step
 
 MOST_STEPS: Final = 2000
-"""More could be planned, and would be read by nobody."""
+"""A longer plan would be possible, but too long for anyone to read."""
 
 
 def steps_in_all(steps: tuple[Step, ...]) -> int:
-    """How many steps a run has once repetitions and ramps are spelled out; targets that are hit in turn count once."""
+    """Count the steps of a run with repetitions and ramps expanded. Members targeted one at a time count once."""
     total = 0
     for step in steps:
         match step:

@@ -1,7 +1,6 @@
-"""Templates: ``${member.name}`` and the like, in the texts of environments, checks and probes.
+"""Parsing and validation of templates such as ``${member.name}`` in environments, checks and probes.
 
-Takes a text and what may be referred to; gives its references, or what is wrong with them. There is no
-escape and no default: every ``${`` must be one of the known references.
+There are no escapes and no defaults: every ``${`` must start a known reference.
 """
 
 from __future__ import annotations
@@ -19,9 +18,9 @@ EVERY_MEMBER: Final = ("member.name", "member.index", "member.host", "member.dir
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TemplateValues:
-    """What templates may refer to; None where it is not known, so that nothing can be said.
+    """The names that templates may refer to. A group is None if its names are unknown, and then accepts any name.
 
-    ``others``: whole names about those that are started with the members, such as ``client.load.host``.
+    ``others`` holds the full names for clients and dependencies, such as ``client.load.host``.
     """
 
     ports: frozenset[str] | None = None
@@ -35,6 +34,7 @@ class TemplateValues:
 
     @property
     def _groups(self) -> dict[str, frozenset[str] | None]:
+        """The known names in each group, keyed by the group's template prefix."""
         return {
             "member.port": self.ports,
             "var": self.vars,
@@ -45,10 +45,12 @@ class TemplateValues:
         }
 
     def names(self) -> tuple[str, ...]:
+        """Return the full names of all known templates."""
         below = (f"{group}.{name}" for group, names in self._groups.items() for name in sorted(names or ()))
         return (*self.member, *below, *sorted(self.others or ()))
 
     def has(self, name: str) -> bool:
+        """Return whether a template name is known, or belongs to a group whose names are unknown."""
         group, _, rest = name.rpartition(".")
         if group in self._groups and self._groups[group] is None:
             return bool(rest)
@@ -58,12 +60,12 @@ class TemplateValues:
 
 
 def references(text: str) -> tuple[str, ...]:
-    """The names referred to, in order."""
+    """Return the names in a string's ``${…}`` templates, in order."""
     return tuple(found[1] for found in _REFERENCE.finditer(text))
 
 
 def template_problem(text: str, known: TemplateValues) -> tuple[str, str] | None:
-    """What is wrong with a text's templates, and a hint."""
+    """Return a message and a hint for the first malformed or unknown template in a string, or None."""
     if "${" in _REFERENCE.sub("", text):
         return "a ${…} template has no closing brace, or contains more than a name", "for example, ${member.name}"
     for name in references(text):
@@ -73,7 +75,10 @@ def template_problem(text: str, known: TemplateValues) -> tuple[str, str] | None
 
 
 def _hint(name: str, names: tuple[str, ...]) -> str:
-    """Suggest a name only if its last part is similar too: a shared ``member.`` makes any two names look alike."""
+    """Return a hint for an unknown template: a similar name, or else the valid names.
+
+    A name is suggested only if its last part is similar too, because a shared ``member.`` makes any two names look alike.
+    """
     group, _, last = name.rpartition(".")
     similar = [one for one in names if not group or close_names(last, [one.rpartition(".")[2]], cutoff=0.55)]
     if near := close_names(name, similar):

@@ -1,8 +1,7 @@
-"""A scenario as a document: what the loader would read as the very same value.
+"""Serialisation of a frozen scenario into a YAML file that loads as the same value.
 
-Takes a frozen scenario (as a record holds it) and the environment document to name; gives YAML. Only what differs from a
-default is written, and only the indicators that something refers to. Whoever prints the text checks it with the loader:
-``written`` knows the grammar of version 1, and a key that it does not know would be lost.
+Only non-default values and indicators that are in use are written. Callers should verify the output with the loader, because a
+field that this module does not know would be lost.
 """
 
 from __future__ import annotations
@@ -41,7 +40,7 @@ Keys = dict[str, Any]
 
 
 def written_scenario(scenario: Scenario, *, environment: str | None) -> str:
-    """The document, with one scenario in it. ``environment`` is the path that it names."""
+    """Return a YAML file with one scenario. ``environment`` is the path of the environment file that it names."""
     used = used_indicators(scenario)
     document: Keys = {"version": 1}
     if environment is not None:
@@ -52,7 +51,7 @@ def written_scenario(scenario: Scenario, *, environment: str | None) -> str:
 
 
 class _Plain(yaml.SafeDumper):
-    """Nothing is written once and referred to again: a document for people says it where it is meant."""
+    """A YAML dumper that repeats values instead of writing anchors and aliases, which are harder to read."""
 
     def ignore_aliases(self, data: object) -> bool:
         del data
@@ -60,7 +59,7 @@ class _Plain(yaml.SafeDumper):
 
 
 def used_indicators(scenario: Scenario) -> frozenset[str]:
-    """Every indicator that something in the scenario refers to, and those whose probes their queries read."""
+    """Return the indicators that a scenario refers to, and those whose probes their queries read."""
     named = _named_indicators(scenario)
     probes = [one.name for one in scenario.indicators if one.probe is not None]
     queries = (promql.parse(one.query) for one in scenario.indicators if one.name in named)
@@ -68,6 +67,7 @@ def used_indicators(scenario: Scenario) -> frozenset[str]:
 
 
 def _named_indicators(scenario: Scenario) -> frozenset[str]:
+    """Return the names of the indicators that a scenario refers to directly."""
     needed = (need.indicator for need in scenario.prerequisites if isinstance(need, IndicatorPrerequisite))
     return frozenset(
         [
@@ -82,6 +82,7 @@ def _named_indicators(scenario: Scenario) -> frozenset[str]:
 
 
 def _waited_for(steps: tuple[Step, ...]) -> Iterator[str]:
+    """Yield the name of each indicator that the steps, including nested ones, wait for."""
     for step in steps:
         match step:
             case UntilStep():
@@ -96,12 +97,13 @@ def _waited_for(steps: tuple[Step, ...]) -> Iterator[str]:
 
 
 def _scenario(scenario: Scenario) -> Keys:
+    """Convert a scenario to its YAML mapping, without default values."""
     keys: Keys = {"id": scenario.id, "title": scenario.title}
     keys |= _given(description=scenario.description, owner=scenario.owner)
     keys |= _unless(usual(Scenario.severity), severity=scenario.severity)
     keys |= _given(tags=list(scenario.tags), modules=list(scenario.modules))
     steady = scenario.steady_state
-    if steady.indicators:  # a scenario without a fault need not say what normal is
+    if steady.indicators:  # optional in a scenario without faults
         within = _unless(str(_NO_TIME), within=str(steady.within))
         keys["steady_state"] = {"for": str(steady.lasting)} | within | {"indicators": list(steady.indicators)}
     keys |= _given(prerequisites=[_prerequisite(need) for need in scenario.prerequisites])
@@ -118,11 +120,12 @@ def _scenario(scenario: Scenario) -> Keys:
 
 
 def _given(**keys: Any) -> Keys:
-    """Those that say something."""
+    """Return the keyword arguments whose values are neither None nor empty."""
     return {name: value for name, value in keys.items() if value not in (None, "", [], {}, ())}
 
 
 def _unless(default: object, **keys: Any) -> Keys:
+    """Return the keyword arguments whose values differ from ``default``."""
     return {name: value for name, value in keys.items() if value != default}
 
 
@@ -131,6 +134,7 @@ def _text(value: Duration | Ratio | None) -> str | None:
 
 
 def _indicator(indicator: Indicator) -> Keys:
+    """Convert an indicator to its YAML mapping."""
     keys: Keys = {"alert": indicator.query} if indicator.alert else {"promql": indicator.query, "good": str(indicator.band)}
     if indicator.probe is not None:
         keys["probe"] = _probe(indicator.probe)
@@ -139,12 +143,14 @@ def _indicator(indicator: Indicator) -> Keys:
 
 
 def _probe(probe: Probe) -> Keys:
+    """Convert a probe to its YAML mapping."""
     return {**_check(probe.check), "every": str(probe.every), "timeout": str(probe.timeout)} | _unless(
         "", **{"from": probe.asked_from}
     )
 
 
 def _check(check: Check) -> Keys:
+    """Convert an HTTP, TCP or command check to its YAML mapping."""
     match check:
         case HttpCheck():
             keys: Keys = {"url": check.url} | _unless("GET", method=check.method)
@@ -159,11 +165,12 @@ def _check(check: Check) -> Keys:
 
 
 def _scalar(value: str | float | bool | None) -> str | float | int | bool | None:
-    """Whole numbers without a fraction."""
+    """Convert a whole float to an int, and return any other value unchanged."""
     return int(value) if isinstance(value, float) and value.is_integer() else value
 
 
 def _prerequisite(need: Prerequisite) -> Keys:
+    """Convert a prerequisite to its YAML mapping."""
     match need:
         case MembersPrerequisite():
             return {"members": str(need.up)} | _given(role=need.role)
@@ -174,6 +181,7 @@ def _prerequisite(need: Prerequisite) -> Keys:
 
 
 def _objective(objective: Objective) -> Keys:
+    """Convert an objective to its YAML mapping, without default values."""
     keys: Keys = {objective.form: objective.indicator}
     keys |= _unless(f"{objective.form}-{objective.indicator}", id=objective.id)
     match objective.form:
@@ -190,7 +198,7 @@ def _objective(objective: Objective) -> Keys:
 
 
 class _Numbered:
-    """Writes steps, and knows which name each would have by its position: only another one must be written."""
+    """A converter of steps to YAML mappings that counts them, so that it can omit ids that match the default."""
 
     def __init__(self) -> None:
         self._number = 0
@@ -199,6 +207,7 @@ class _Numbered:
         return [self._step(step) for step in steps]
 
     def _step(self, step: Step) -> Keys:
+        """Convert one step to its YAML mapping, omitting a default id."""
         self._number += 1
         name = _unless(f"{type(step).__struct_config__.tag}-{self._number}", id=step.id)
         match step:
@@ -217,7 +226,10 @@ class _Numbered:
                 return {"repeat": step.times, **times} | name | {"steps": self.sequence(step.steps)}
 
     def _fault(self, step: FaultStep) -> Keys:
-        """Its name is always there: draws of the seed go by it, and another position must not change them."""
+        """Convert a fault step to its YAML mapping.
+
+        The id is always written, because seeded random choices depend on it and must not change with the step's position.
+        """
         keys: Keys = {"fault": step.fault, "id": step.id, "target": _target(step.target)}
         keys |= {name: {"until": one.until, **_until(one)} for name, one in step.waits_for}
         keys |= _given(hold=_text(step.hold))
@@ -228,18 +240,20 @@ class _Numbered:
 
 
 def _parameters(step: FaultStep) -> Iterator[tuple[str, Any]]:
-    """Those that are not as the fault has them by default."""
+    """Yield the name and value of each fault parameter that differs from its default."""
     fault = CATALOGUE.get(step.fault)
     usual = {parameter.name: parameter.default for parameter in fault.parameters} if fault is not None else {}
     return ((name, _scalar(value)) for name, value in step.parameters.items() if usual.get(name) != value)
 
 
 def _until(step: UntilStep) -> Keys:
+    """Return the ``is``, ``timeout`` and ``or_go_on`` keys of a wait condition, without default values."""
     keys = _unless("good", **{"is": step.state}) | {"timeout": str(step.timeout)}
     return keys | _unless(False, or_go_on=step.or_go_on)
 
 
 def _target(target: Target) -> Keys:
+    """Convert a fault target to its YAML mapping."""
     given = _given(
         names=list(target.names),
         role=target.role,

@@ -1,7 +1,7 @@
-"""Worlds: how a mesh behaves in a scenario's test, as frozen values; and what the test expects the judge to say.
+"""The frozen contents of a scenario test: the simulated behaviour (``world``) and the expected result.
 
-A world is told in virtual time. Its windows count from the first injection, unless they say otherwise. What it does not say is
-as on a healthy simulated mesh: a lost leader is replaced after the election time, a restarted member comes back.
+Times are virtual, and count from the first injection by default. Anything unspecified behaves as in a healthy system: a lost
+leader is replaced after the election time, and a restarted member rejoins.
 """
 
 from __future__ import annotations
@@ -24,16 +24,16 @@ Moments = Literal["all", "some"]
 Outcomes = Literal["completed", "aborted"]
 
 WorldValue = float | Literal["absent"]
-"""A value, NaN included, or that the series is not exported at all."""
+"""The value of a simulated series, which may be NaN, or ``absent`` if the series is not exported."""
 BUILT_IN: tuple[str, ...] = ("etcd_server_has_leader", "etcd_server_is_leader", "etcd_server_leader_changes_seen_total")
-"""The metrics that every simulated mesh exports without being told."""
+"""The metrics that every simulated system exports by default."""
 
 
 class WorldWindow(Struct, frozen=True, kw_only=True):
-    """A stretch of virtual time: from ``begin`` after the mark, for ``lasting`` (None: to the end of the run).
+    """A period of virtual time that starts ``begin`` after the event ``mark`` and continues for ``lasting``.
 
-    ``names``: the metrics, members or probes that it is about; all of them where empty. ``leased``: it lasts longer, by what is
-    left of the leader's lease at the first injection.
+    If ``lasting`` is None, it continues to the end of the run. ``names`` are the affected metrics, members or probes (empty:
+    all). With ``leased``, the period is extended by what remains of the leader's lease at the first injection.
     """
 
     begin: Duration = Duration(0)
@@ -43,7 +43,7 @@ class WorldWindow(Struct, frozen=True, kw_only=True):
     leased: bool = False
 
     def holds(self, now: int, marks: dict[Mark, int]) -> bool:
-        """Whether it is open at an instant (ns). A mark that never came opens no window."""
+        """Return whether the window contains the time ``now`` (ns). False if its starting event has not occurred."""
         since = marks.get(self.mark)
         if since is None or now < since + self.begin.ns:
             return False
@@ -51,7 +51,10 @@ class WorldWindow(Struct, frozen=True, kw_only=True):
 
 
 class Death(Struct, frozen=True, kw_only=True):
-    """A member ends by itself. ``member`` None: the last one that no fault holds and that does not lead."""
+    """A simulated member crash that no fault causes.
+
+    If ``member`` is None, it is the last member that is not the leader and has no active fault.
+    """
 
     at: Duration
     member: str | None = None
@@ -59,39 +62,39 @@ class Death(Struct, frozen=True, kw_only=True):
 
 
 class Follows(Struct, frozen=True, kw_only=True, tag_field="form", tag="follows"):
-    """``good`` while the mesh is in order, ``bad`` while it has no leader or is out of order."""
+    """A simulated series that is ``good`` while the system is healthy, and ``bad`` while leaderless or out of order."""
 
     good: WorldValue
     bad: WorldValue
 
 
 class Leads(Struct, frozen=True, kw_only=True, tag_field="form", tag="leads"):
-    """``leader`` on a member that says it leads, ``others`` on the rest. Every member exports it."""
+    """A simulated series with the value ``leader`` on members that claim to lead, and ``others`` on the rest."""
 
     leader: WorldValue
     others: WorldValue
 
 
 class Steps(Struct, frozen=True, kw_only=True, tag_field="form", tag="steps"):
-    """``good`` until the first step; each step holds from its time after the first injection until the next one."""
+    """A simulated series that starts at ``good``, and changes value at given times after the first injection."""
 
     good: WorldValue
     steps: tuple[tuple[Duration, WorldValue], ...]
 
 
 class Rises(Struct, frozen=True, kw_only=True, tag_field="form", tag="rises"):
-    """A counter: so much a second while the mesh is in order (``good``), so much while it is not (``bad``)."""
+    """A simulated counter that increases by ``good`` per second while the system is healthy, and otherwise by ``bad``."""
 
     good: float
     bad: float
 
 
 class WorldSeries(Struct, frozen=True, kw_only=True):
-    """One series that the members export. ``labels`` hold the metric's name. ``exporter``: one member that is up, or each.
+    """A series in a simulated system, exported by one running member or by each.
 
-    ``probe``: the probe whose success it tells, or the number in whose answers. Members do not export that: a success says on
-    how many of them the probe holds, a number is what each of them answers.
-    ``age``: the values are ages in seconds, and the members export the Unix time that lies so far back.
+    ``labels`` includes the metric name. If ``probe`` is set, members do not export the series: it gives the number of members
+    on which that probe succeeds, or the number that each of them returns. With ``age``, the values are ages in seconds, and are
+    exported as Unix timestamps.
     """
 
     labels: Labels
@@ -102,9 +105,9 @@ class WorldSeries(Struct, frozen=True, kw_only=True):
 
 
 class World(Struct, frozen=True, kw_only=True):
-    """How the mesh behaves. ``election`` None with ``elects`` False: a lost leader never comes back.
+    """The simulated behaviour of the system in a scenario test.
 
-    With a ``lease``, ``election`` begins when that has ended.
+    If ``elects`` is False, a lost leader is never replaced. With a ``lease``, ``election`` starts when the lease expires.
     """
 
     election: Duration | None = None
@@ -127,9 +130,10 @@ class World(Struct, frozen=True, kw_only=True):
 
 
 class Expected(Struct, frozen=True, kw_only=True):
-    """What must come out; None and empty say nothing. ``blamed``: objectives that must have the expected ``verdict``.
+    """The expected result of a scenario test. Fields that are None or empty are not checked.
 
-    ``moments``: of a cycle of the mesh, at which it must come out.
+    ``blamed`` lists objectives that must also have the expected ``verdict``. ``moments`` says whether the result must occur at
+    all injection offsets of a cycle, or only at some.
     """
 
     verdict: Verdicts | None = None
@@ -142,9 +146,10 @@ class Expected(Struct, frozen=True, kw_only=True):
 
 
 class ScenarioTest(Struct, frozen=True, kw_only=True):
-    """One test: a world or a record, and what is expected. ``scenario`` None: every scenario of the document.
+    """A scenario test: simulated behaviour or a recorded run, and the expected result.
 
-    ``record`` is the path of a run's folder, relative to the document. ``line`` is where the test stands.
+    If ``scenario`` is None, the test applies to every scenario. ``record`` is a run's directory, relative to the test file.
+    ``line`` is the test's line in that file.
     """
 
     name: str
@@ -156,9 +161,9 @@ class ScenarioTest(Struct, frozen=True, kw_only=True):
 
 
 class TestFile(Struct, frozen=True, kw_only=True):
-    """A whole test document. Paths are as written, relative to the document."""
+    """The frozen contents of a scenario test file. Paths are as written, relative to the file."""
 
-    __test__ = False  # it is no test case of pytest's
+    __test__ = False  # stop pytest from collecting this class
 
     path: str
     scenarios: str

@@ -1,7 +1,4 @@
-"""Comments that were to be text: `` #4711`` behind a plain text ends it, and nobody is told.
-
-Takes a document's text; says what was cut off behind a place.
-"""
+"""Detection of accidental YAML comments: an unquoted string is silently cut off at `` #4711``."""
 
 from __future__ import annotations
 
@@ -11,19 +8,19 @@ from bisect import bisect_left
 from typing import Final
 
 CUT: Final = re.compile(r"(?<=[ \t])#(?=[^\W_])")
-"""A comment that looks like text: people leave a blank behind the sign when they comment, and none in ``see #4711``."""
+"""Matches a ``#`` that is probably text, as in ``see #4711``. Real comments usually have a space after it."""
 _WIDEST_GAP: Final = 200
 
 
 class Cuts:
-    """Where `` #4711`` may have ended a text that was to go on. Places are characters from the beginning of the document."""
+    """An index of the comments in YAML text that may have cut off a string. Positions are character offsets."""
 
     def __init__(self, text: str) -> None:
         self._text = text
         self._places = [found.start() for found in CUT.finditer(text)]
 
     def behind(self, end: int) -> str:
-        """What was cut off from the plain text that ends there; empty where nothing was."""
+        """Return the comment that cut off the unquoted string ending at ``end``, or an empty string if there is none."""
         if not self._places:
             return ""
         number = bisect_left(self._places, end)
@@ -33,15 +30,16 @@ class Cuts:
         return self._line_from(place)
 
     def quoted(self, start: int, end: int) -> str:
-        """The whole text in quotes, as it was meant; empty where it has several lines."""
+        """Return the string at ``start`` and its comment in quotes, or an empty string if it spans several lines."""
         whole = self._line_from(start)
         return "" if "\n" in self._text[start:end] else quoted(whole)
 
     def _line_from(self, place: int) -> str:
+        """Return the text from an offset to the end of its line."""
         end = self._text.find("\n", place)
         return self._text[place : end if end >= 0 else len(self._text)].rstrip()
 
 
 def quoted(text: str) -> str:
-    """A text in double quotes. JSON texts are YAML texts."""
+    """Return a string in double quotes, using JSON escapes, which are also valid in YAML."""
     return json.dumps(text, ensure_ascii=False)

@@ -1,10 +1,8 @@
-"""YAML text as plain values that remember where they stood.
+"""A strict YAML parser that records the line and column (from 1) of every key and value.
 
-Takes bytes; gives a tree of nodes, each with its plain value and the line and column (from 1) of its value and, in a mapping,
-of its keys; and every problem found on the way. Refuses what makes documents mean less than they seem to: duplicate keys, tags,
-merge keys, keys that are not text, keys without a value, several documents, aliases that expand without bound.
-
-It reads the events of PyYAML's parser, never its objects: nothing is constructed that the text did not spell out.
+It rejects features that make a file mean something other than it appears to: duplicate keys, tags, merge keys, non-string keys,
+keys without a value, multiple documents, and unbounded alias expansion. It uses only PyYAML's parser events, so it never
+constructs arbitrary objects.
 """
 
 from __future__ import annotations
@@ -40,9 +38,10 @@ _ZERO_BYTE: Final = "for a binary protocol, set `binary: true` in the `tcp` chec
 
 
 class Node(Struct, frozen=True, gc=False):
-    """A value and its place. ``children`` and ``keys`` are only there for mappings and lists; both have the same keys.
+    """A parsed YAML value with its line and column.
 
-    ``written``: the user's spelling of a number or a boolean, such as ``1.10``.
+    Mappings and lists have ``children``, and mappings have the positions of their ``keys``. ``written`` is the user's spelling
+    of a number or boolean, such as ``1.10``.
     """
 
     data: Any
@@ -55,7 +54,7 @@ class Node(Struct, frozen=True, gc=False):
     written: str = ""
 
     def child(self, part: str | int) -> Node | None:
-        """The node below a key or at an index; None where there is none."""
+        """Return the node under a key or at a list index, or None if there is none."""
         if isinstance(self.children, dict):
             return self.children.get(part) if isinstance(part, str) else None
         if isinstance(self.children, list) and isinstance(part, int) and 0 <= part < len(self.children):
@@ -64,19 +63,20 @@ class Node(Struct, frozen=True, gc=False):
 
 
 class Composed(Struct, frozen=True):
-    """``root`` is None when nothing usable was read; there is then at least one problem."""
+    """The root node and problems of a YAML file. If ``root`` is None, there is at least one problem."""
 
     root: Node | None
     problems: tuple[Problem, ...]
 
 
 def compose(data: bytes, *, path: str) -> Composed:
-    """Read one document. Takes linear time; bounded in depth, nodes and bytes."""
-    return _composed(data, path)  # whoever looks what kind a document is, or reads it with others, reads it again
+    """Parse one YAML file into nodes with positions, in linear time and with limits on depth, nodes and size."""
+    return _composed(data, path)  # cached, because detecting a file's kind also parses it
 
 
 @lru_cache(maxsize=2)
 def _composed(data: bytes, path: str) -> Composed:
+    """Decode and parse a YAML file, and turn syntax errors into problems."""
     text = readable_text(data, path=path)
     if isinstance(text, Problem):
         return Composed(None, (text,))
@@ -91,15 +91,15 @@ def _composed(data: bytes, path: str) -> Composed:
 
 
 class _GivenUpError(Exception):
-    """Reading on would only cost time; the problems say why."""
+    """Raised to stop parsing when continuing is pointless. The recorded problems give the reason."""
 
 
 _NO_KEY: Final = ("", -1, -1)
-"""Stands for a key that was refused: the value that follows belongs to nothing."""
+"""A placeholder for a rejected key, whose value is then discarded."""
 
 
 class _Open(Struct, gc=False):
-    """A mapping or list that is being read. ``key`` is the pending key of a mapping."""
+    """A YAML mapping or list that is still being parsed. ``key`` is a mapping key that awaits its value."""
 
     mapping: bool
     line: int
@@ -126,6 +126,7 @@ class _Composer:
     by_alias: int = 0
 
     def document(self, loader: Any) -> Node | None:
+        """Consume all events of a YAML loader, and return the root node, or None if the file is empty."""
         documents = 0
         following = loader.get_event
         while True:
@@ -149,6 +150,7 @@ class _Composer:
                 return self.root
 
     def scalar(self, event: Any) -> None:
+        """Handle a YAML scalar event, as either a mapping key or a value."""
         line, column = event.start_mark.line + 1, event.start_mark.column + 1
         if self.stack and self.stack[-1].mapping and self.stack[-1].key is None:
             self.stack[-1].key = self.key(event, line, column)
@@ -174,6 +176,7 @@ class _Composer:
         self.add(node)
 
     def key(self, event: Any, line: int, column: int) -> tuple[str, int, int]:
+        """Register a mapping key and return it with its position. Merge keys and duplicates are reported instead."""
         self.refuse_tag(event)
         name: str = event.value
         keys = self.stack[-1].keys
@@ -184,7 +187,7 @@ class _Composer:
             )
             return _NO_KEY
         if not name.isascii() and not event.style and (space := space_in_key(name)):
-            self.problems = [one for one in self.problems if one.rule != "MC007"]  # lost indentation leaves a key without value
+            self.problems = [one for one in self.problems if one.rule != "MC007"]  # caused by the lost indentation
             self.give_up(event, "MC005", *space)
         if name in keys:
             first = f"{keys[name][0]}:{keys[name][1]}"
@@ -196,6 +199,7 @@ class _Composer:
         return name, line, column
 
     def warn_of_cut(self, event: Any, cut: str) -> None:
+        """Warn that a ``#`` cut off an unquoted string."""
         if len(self.warnings) >= MOST_PROBLEMS:
             return
         mark, whole = event.start_mark, self.cuts.quoted(event.start_mark.index, event.end_mark.index)
@@ -213,7 +217,10 @@ class _Composer:
         self.warnings.append(found)
 
     def without_value(self, line: int, column: int, *, cut: str) -> tuple[int, int]:
-        """Tell it at the key, where a reader looks; the value itself is only white space, or a comment that was to be one."""
+        """Report a key or list item without a value, and return the position of the report.
+
+        The problem points at the key, because the value is only white space or an accidental comment.
+        """
         key = self.stack[-1].key if self.stack else None
         if key is _NO_KEY or not self.stack:
             return line, column
@@ -226,6 +233,7 @@ class _Composer:
         return key[1], key[2]
 
     def open(self, event: Any) -> None:
+        """Handle the event that starts a YAML mapping or list."""
         self.count(event)
         self.refuse_tag(event)
         line, column = event.start_mark.line + 1, event.start_mark.column + 1
@@ -240,6 +248,7 @@ class _Composer:
         self.stack.append(frame)
 
     def close(self) -> None:
+        """Finish the innermost open mapping or list, and add it to its parent."""
         frame = self.stack.pop()
         node = Node(frame.data, frame.line, frame.column, frame.children, frame.keys, frame.size, frame.height + 1)
         if frame.anchor:
@@ -247,6 +256,7 @@ class _Composer:
         self.add(node)
 
     def alias(self, event: Any) -> None:
+        """Resolve a YAML alias to its anchor's node, and enforce the limits on alias expansion."""
         self.count(event)
         line, column, name = event.start_mark.line + 1, event.start_mark.column + 1, event.anchor
         target = self.anchors.get(name)
@@ -262,10 +272,11 @@ class _Composer:
             what = f"more than {MOST_BY_ALIAS:,} values" if self.by_alias > MOST_BY_ALIAS else f"more than {DEEPEST} levels"
             self.give_up(event, "MC004", f"aliases expand to {what} here")
         if self.stack and self.stack[-1].mapping and self.stack[-1].key is None:
-            target = Node(0, line, column)  # it is refused as a key, at its own place instead of its anchor's
+            target = Node(0, line, column)  # report an alias used as a key here, not at its anchor
         self.add(target)
 
     def add(self, node: Node) -> None:
+        """Add a node to the innermost open mapping or list, or make it the root."""
         if not self.stack:
             self.root = node
             return
@@ -285,22 +296,26 @@ class _Composer:
             frame.key = None
 
     def refuse_tag(self, event: Any) -> None:
+        """Report a problem if the event has a YAML tag."""
         if event.tag is not None:
             mark = event.start_mark
             hint = 'quote the string: "!= 1"' if str(event.tag).endswith(("!=", "!")) else "remove the tag"
             self.say(mark.line + 1, mark.column + 1, "MC003", f"YAML tags such as {event.tag!r} are not supported", hint)
 
     def count(self, event: Any) -> None:
+        """Count one node, and abort parsing if the file has too many."""
         self.nodes += 1
         if self.nodes > MOST_NODES:
             self.give_up(event, "MC004", f"more than {MOST_NODES:,} values up to here", "split the file")
 
     def say(self, line: int, column: int, rule: str, message: str, hint: str = "") -> None:
+        """Record a problem, and abort parsing if there are too many."""
         self.problems.append(Problem(path=self.path, line=line, column=column, rule=rule, message=message, hint=hint))
         if len(self.problems) >= MOST_PROBLEMS:
             raise _GivenUpError
 
     def give_up(self, event: Any, rule: str, message: str, hint: str = "") -> None:
+        """Record a problem at the event's position, and abort parsing."""
         mark = event.start_mark
         self.say(mark.line + 1, mark.column + 1, rule, message, hint)
         raise _GivenUpError

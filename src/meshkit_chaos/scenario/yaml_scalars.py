@@ -1,8 +1,7 @@
-"""Plain YAML scalars as the values they stand for, by the core schema of YAML 1.2.
+"""Resolution of unquoted YAML scalars into values, following the YAML 1.2 core schema.
 
-Takes the text of one unquoted scalar; gives ``None``, a bool, an int, a float or the text itself. So ``yes``, ``no``, ``on``
-and ``off`` are texts, ``010`` is ten and ``0o10`` is eight. Refuses what no document of ours can mean: NaN, infinities, and
-whole numbers beyond 64 bits.
+``yes``, ``no``, ``on`` and ``off`` are strings, ``010`` is ten and ``0o10`` is eight. NaN, infinities and integers beyond 64
+bits are rejected.
 """
 
 from __future__ import annotations
@@ -33,11 +32,11 @@ _PLAIN: Final = re.compile(r"[\w/.-][\w/.=:@+-]*(?<!:)")
 
 
 class UnusableNumberError(ValueError):
-    """A scalar that is a number which nothing here can use; the message says which and why."""
+    """Raised for a YAML number that is not finite, or is too long or too large."""
 
 
 def core_value(text: str) -> CoreValue:
-    """Resolve one plain scalar. Raises UnusableNumberError."""
+    """Convert an unquoted YAML scalar to None, a bool, a number or a string. Raises UnusableNumberError."""
     if text in _CONSTANTS:
         return _CONSTANTS[text]
     if text[0] not in _MAY_BE_NUMBER:
@@ -61,7 +60,8 @@ def list_item(text: str) -> str:
 
 
 def _number(text: str) -> int | float:
-    # The length goes first: int() of thousands of digits raises, and of fewer is needless work.
+    """Parse a YAML integer or float. Raises UnusableNumberError if it is too long or too large."""
+    # Check the length first: int() raises on thousands of digits, and is wasted work on fewer.
     if len(text) > _LONGEST_NUMBER:
         raise UnusableNumberError(f"a number of {len(text)} characters ({text[:12]}…) is too long")
     whole = _whole(text)
@@ -76,6 +76,7 @@ def _number(text: str) -> int | float:
 
 
 def _whole(text: str) -> int | None:
+    """Parse a decimal, octal or hexadecimal integer, or return None if the text is not one."""
     if _INTEGER.fullmatch(text):
         return int(text)
     if _OCTAL.fullmatch(text):

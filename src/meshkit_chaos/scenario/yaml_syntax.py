@@ -37,7 +37,7 @@ _HINTS: Final = (
 
 
 def syntax_problem(error: yaml.YAMLError, *, text: str, path: str) -> Problem:
-    """Return the problem that stopped the parser."""
+    """Convert a YAML syntax error into a problem with its most likely cause, position and hint."""
     index = _index(error, text)
     index, message, hint = _unusual_space(text, index) or _fence(text, index) or _unquoted(error, text) or _other(error, text)
     line, column = text.count("\n", 0, index) + 1, index - text.rfind("\n", 0, index)
@@ -51,18 +51,23 @@ def space_in_key(key: str) -> tuple[str, str] | None:
 
 
 def _describe_space(character: str) -> tuple[str, str]:
+    """Return the message and hint for a tab or unusual space character where YAML needs an ordinary space."""
     name = "tab" if character == "\t" else f"{unicodedata.name(character).lower()} (U+{ord(character):04X})"
     origin = "" if character == "\t" else "; text copied from a web page often contains such characters"
     return f"found a {name} where YAML needs an ordinary space", f"replace each {name} with a space{origin}"
 
 
 def _index(error: yaml.YAMLError, text: str, which: str = "problem_mark") -> int:
+    """Return the character offset of a YAML error in the text."""
     mark = getattr(error, which, None) or getattr(error, "context_mark", None)
     return min(mark.index, len(text)) if mark is not None else 0
 
 
 def _unusual_space(text: str, index: int) -> tuple[int, str, str] | None:
-    """Blame nearby white space only if the parser gets further once it is replaced: inside a value it is harmless."""
+    """Return the offset, message and hint if unusual white space caused the syntax error at ``index``.
+
+    White space is blamed only if replacing it lets the parser get further, because it is harmless inside a value.
+    """
     end = text.find("\n", index)
     candidates = list(_SPACE_AS_SYNTAX.finditer(text, 0, len(text) if end < 0 else end))[-_MOST_REPAIRS:]
     for first in reversed(range(len(candidates))):
@@ -87,6 +92,7 @@ def _parsed_length(text: str) -> int:
 
 
 def _fence(text: str, index: int) -> tuple[int, str, str] | None:
+    """Return the offset, message and hint if the syntax error at ``index`` is on a Markdown code fence."""
     found = _FENCE.match(text, text.rfind("\n", 0, index) + 1)
     if found is None:
         return None
@@ -94,7 +100,7 @@ def _fence(text: str, index: int) -> tuple[int, str, str] | None:
 
 
 def _unquoted(error: yaml.YAMLError, text: str) -> tuple[int, str, str] | None:
-    """Recognise a value that starts with a character that YAML reserves."""
+    """Return the offset, message and hint if an unquoted value starts with a character that YAML reserves."""
     index = _index(error, text, "context_mark") if "while scanning an a" in str(error) else _index(error, text)
     first = text[index : index + 1]
     found = _UNQUOTED_VALUE.match(text, index)
@@ -106,6 +112,7 @@ def _unquoted(error: yaml.YAMLError, text: str) -> tuple[int, str, str] | None:
 
 
 def _other(error: yaml.YAMLError, text: str) -> tuple[int, str, str]:
+    """Return the offset, the parser's own message and a general hint for a YAML syntax error."""
     index = _index(error, text)
     problem, context = getattr(error, "problem", None) or getattr(error, "reason", error), getattr(error, "context", None)
     message = f"{problem} ({context})" if context else str(problem)

@@ -1,7 +1,7 @@
-"""Bytes of a document as text, or why they cannot be one.
+"""Decoding of a YAML file's bytes into text, without the byte order mark.
 
-Takes bytes; gives text without its byte order mark. Refuses, with the place: more than 2 MB, invalid Unicode, and characters
-that an editor would not show as what they are (control characters, other line breaks, direction overrides).
+It rejects files over 2 MB, invalid Unicode, and characters that editors do not show faithfully: control characters, unusual
+line breaks and direction overrides.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ _UNWANTED: Final = re.compile(
 
 
 def readable_text(data: bytes, *, path: str) -> str | Problem:
-    """Decode a document. The first thing that stands in the way is the only one told: what follows it cannot be trusted."""
+    """Decode a YAML file, or return its first encoding or size problem, after which nothing can be trusted."""
     if len(data) > LARGEST_DOCUMENT:
         line, column = _place(data[:LARGEST_DOCUMENT].decode("utf-8", "replace"))
         message = f"the file has {len(data):,} bytes, but the limit is {LARGEST_DOCUMENT:,}"
@@ -45,5 +45,5 @@ def readable_text(data: bytes, *, path: str) -> str | Problem:
 
 
 def _place(before: str) -> tuple[int, int]:
-    """The line and column (from 1) of what comes after ``before``."""
+    """Return the line and column (from 1) of the character that follows the text ``before``."""
     return before.count("\n") + 1, len(before) - before.rfind("\n")

@@ -1,4 +1,4 @@
-"""What is measured and what is demanded: quantities, bands, indicators, probes, objectives. Pure; knows no clock and no I/O."""
+"""Value types for SLIs and SLOs: quantities, thresholds, indicators, probes and objectives. No clock or I/O."""
 
 from meshkit_chaos.slo.band import Band, Goodness
 from meshkit_chaos.slo.objective import Form, Indicator, IndicatorKind, Missing, Objective, PhaseName

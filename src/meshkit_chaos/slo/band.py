@@ -1,4 +1,4 @@
-"""The band of values in which an indicator is good."""
+"""The threshold that defines which values of an indicator are good."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ Goodness = Literal["good", "bad", "unknown"]
 
 
 class Band(Struct, frozen=True):
-    """``comparison`` ``value``, or ``>= value`` and ``<= upper`` where ``upper`` is given (written ``between 1 and 3``)."""
+    """The threshold of an indicator: a comparison with ``value``, or the inclusive range from ``value`` to ``upper``."""
 
     comparison: Comparison
     value: float
@@ -35,9 +35,9 @@ class Band(Struct, frozen=True):
 
     @classmethod
     def parse(cls, text: str) -> Band:
-        """Read ``== 1`` or ``between 1 and 3``. Raises ValueError with the value and the expected form."""
+        """Parse ``== 1`` or ``between 1 and 3``. Raises ValueError with the value and the expected form."""
         if found := _SINGLE.fullmatch(text):
-            comparison: Comparison = found[1]  # type: ignore[assignment]  # the pattern admits only the six
+            comparison: Comparison = found[1]  # type: ignore[assignment]  # the pattern allows only these six
             return cls(comparison, float(found[2]))
         if found := _BETWEEN.fullmatch(text):
             low, high = float(found[1]), float(found[2])
@@ -47,7 +47,7 @@ class Band(Struct, frozen=True):
         raise ValueError(f"{text!r} is not a threshold; expected, for example, '== 1', '<= 0.5' or 'between 1 and 3'")
 
     def assess(self, value: float | None) -> Goodness:
-        """Say whether a value is in the band. Nothing, NaN and infinities are unknown, never good or bad."""
+        """Return whether a value is good or bad under this threshold. None, NaN and infinities are unknown."""
         if value is None or not math.isfinite(value):
             return "unknown"
         inside = _COMPARE[self.comparison](value, self.value) and (self.upper is None or value <= self.upper)

@@ -1,6 +1,6 @@
-"""How recorded values become JSON and come back: one encoder and one way to decode, for every room.
+"""The JSON encoding and decoding of recorded values, shared by all packages.
 
-Keys keep the order of their declaration and floats their shortest exact form, so equal values give equal bytes.
+Keys keep their declaration order and floats use their shortest exact form, so equal values give equal bytes.
 """
 
 from __future__ import annotations
@@ -16,12 +16,14 @@ T = TypeVar("T")
 
 
 def _encode_hook(value: object) -> str:
+    """Encode a ``Duration`` or ``Ratio`` as a string for msgspec. Raises TypeError for other types."""
     if isinstance(value, Duration | Ratio):
         return str(value)
     raise TypeError(f"{type(value).__name__} has no recorded form")
 
 
 def _decode_hook(wanted: type, value: Any) -> Any:
+    """Parse a ``Duration`` or ``Ratio`` from a string for msgspec. Raises TypeError for other types."""
     if wanted is Duration or wanted is Ratio:
         if not isinstance(value, str):
             raise ValueError(f"expected text such as '5s' or '1%', got {value!r}")
@@ -33,41 +35,48 @@ _ENCODER = msgspec.json.Encoder(enc_hook=_encode_hook, order=None)
 
 
 def encode(value: object) -> bytes:
-    """Compact JSON, one line."""
+    """Encode a value as compact, single-line JSON."""
     return _ENCODER.encode(value)
 
 
 def encode_pretty(value: object) -> bytes:
-    """Indented JSON with a final newline, for files that people open."""
+    """Encode a value as indented JSON with a final newline, for files that people read."""
     return msgspec.json.format(_ENCODER.encode(value), indent=2) + b"\n"
 
 
 def decode(data: bytes | str, wanted: type[T]) -> T:
-    """Read JSON strictly. Raises msgspec.DecodeError or msgspec.ValidationError (both ``msgspec.MsgspecError``)."""
+    """Decode JSON strictly into the given type.
+
+    Raises msgspec.DecodeError or msgspec.ValidationError, which are both ``msgspec.MsgspecError``.
+    """
     form: Any = wanted
     decoder: msgspec.json.Decoder[T] = _decoder(form)
     return decoder.decode(data)
 
 
 def convert(data: object, wanted: Any) -> Any:
-    """The same for already parsed JSON; ``wanted`` may also be a union, which no static type can name."""
+    """Convert already parsed JSON strictly into the given type, which may be a union."""
     try:
         return msgspec.convert({"value": data}, type=_holding(wanted), dec_hook=_decode_hook).value
-    except msgspec.ValidationError:  # whose place is to be told as of the value itself
+    except msgspec.ValidationError:  # retry without the wrapper, so that the error's path is correct
         return msgspec.convert(data, type=wanted, dec_hook=_decode_hook)
 
 
 @lru_cache(maxsize=256)
 def _decoder(wanted: Any) -> msgspec.json.Decoder[Any]:
+    """Return the cached JSON decoder for a type."""
     return msgspec.json.Decoder(wanted, dec_hook=_decode_hook)
 
 
 @lru_cache(maxsize=256)
 def _holding(wanted: Any) -> Any:
-    """A value with one field of that type. What a union of many forms is like is learnt once of a field, else each time."""
+    """Return a cached struct type with one ``value`` field of the given type.
+
+    msgspec analyses a field's type only once, but would analyse a bare union on every call.
+    """
     return msgspec.defstruct("Holding", [("value", wanted)])
 
 
 def builtins(value: object) -> Any:
-    """The same value as plain dicts, lists, strings and numbers."""
+    """Convert a value to plain dicts, lists, strings and numbers."""
     return msgspec.to_builtins(value, enc_hook=_encode_hook)

@@ -1,4 +1,4 @@
-"""Paths into a JSON document, such as ``header.member_id``, ``peers.0.name`` or ``checks["store.primary"].status``. Pure."""
+"""Lookup of JSON values by paths such as ``header.member_id``, ``peers.0.name`` or ``checks["a.b"].status``."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from functools import lru_cache
 from typing import Any, Final
 
 ABSENT: Final = object()
-"""The result for a path that leads nowhere. None is a JSON value."""
+"""The result for a path that does not exist. None cannot be used, because it is a JSON value."""
 
 _QUOTED: Final = r""""(?:[^"\\]|\\.)*+"|'(?:[^'\\]|\\.)*+'"""
 _STEP: Final = re.compile(rf"\.?\[({_QUOTED}|[0-9]+)\]|\.({_QUOTED}|(?:[^.\[\\]|\\.)++)", re.DOTALL)
@@ -17,10 +17,10 @@ _LONGEST_INDEX: Final = 18
 
 
 def value_at(document: Any, path: str) -> Any:
-    r"""The value at ``path``, or ``ABSENT``.
+    r"""Return the value at a dotted path in parsed JSON, or ``ABSENT``.
 
-    A key that contains a dot is written ``a["b.c"]``, ``a."b.c"`` or ``a.b\.c``. The path is first split at every dot, so a key
-    that really contains brackets, quotes or backslashes needs no escaping.
+    A key that contains a dot is written ``a["b.c"]``, ``a."b.c"`` or ``a.b\.c``. The path is first tried as a plain split at
+    every dot, so a key that contains brackets, quotes or backslashes needs no escaping.
     """
     found = _walk(document, path.split("."))
     if found is ABSENT and (keys := _keys(path)) is not None:
@@ -29,13 +29,13 @@ def value_at(document: Any, path: str) -> Any:
 
 
 def dotted_key_hint(document: Any, path: str) -> str:
-    """If ``path`` leads nowhere because a key contains a dot, how to write it; otherwise an empty string."""
+    """Return a hint with the correct spelling if ``path`` fails because a key contains a dot, or an empty string."""
     spelt = next(_spellings(document, path.split(".")), path).removeprefix(".")
     return "" if spelt == path.removeprefix(".") else f" (a key contains a dot: write {spelt})"
 
 
 def _spellings(document: Any, parts: list[str]) -> Iterator[str]:
-    """Every way to join neighbouring parts into keys that exist."""
+    """Yield every existing JSON path that results from joining adjacent ``parts`` into keys with dots."""
     if not parts:
         yield ""
     for size in range(1, len(parts) + 1):
@@ -46,6 +46,7 @@ def _spellings(document: Any, parts: list[str]) -> Iterator[str]:
 
 
 def _walk(document: Any, keys: Iterable[str]) -> Any:
+    """Return the JSON value that a sequence of keys and list indices leads to, or ``ABSENT``."""
     for key in keys:
         if isinstance(document, dict) and key in document:
             document = document[key]
@@ -58,7 +59,7 @@ def _walk(document: Any, keys: Iterable[str]) -> Any:
 
 @lru_cache(maxsize=256)
 def _keys(path: str) -> tuple[str, ...] | None:
-    """None if the path has an unclosed quote or bracket, or an empty key."""
+    """Split a JSON path into unescaped keys. Return None for an unclosed quote or bracket, or an empty key."""
     text, place, keys = f".{path}", 0, []
     while place < len(text):
         step = _STEP.match(text, place)

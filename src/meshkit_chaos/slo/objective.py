@@ -1,4 +1,4 @@
-"""Indicators (a number over time and the band in which it is good) and objectives (what is demanded of one)."""
+"""Indicators (SLIs), which are measured numbers with a threshold, and objectives (SLOs) on them."""
 
 from __future__ import annotations
 
@@ -19,14 +19,14 @@ PhaseName = Literal["deploy", "prerequisites", "baseline", "inject", "hold", "re
 
 
 class Indicator(Struct, frozen=True, kw_only=True):
-    """A PromQL query whose value is one number, and its band.
+    """A service level indicator (SLI): a PromQL query that returns one number, and its threshold.
 
-    ``kind`` ``state``: instants are good, bad or unknown. ``event``: the query is a plain counter selector; spans between
-    rounds are classified by its increase (more than none is bad unless ``band`` says otherwise).
-    ``missing``: what a series makes of a round that is not a number, or that a member which answers exported in the baseline
-    and exports no more: the round is ``unknown``, or the series is left out as Prometheus does (``skip``).
-    ``source`` names what fills the series that the query reads: ``scrape`` or a probe's name.
-    ``alert``: the query is an alert expression. Its value is the number of series that it returns, and its band is ``== 0``.
+    * ``kind``: with ``state``, each sample is good, bad or unknown. With ``event``, the query is a plain counter, and its
+      increase between samples is evaluated. By default, any increase is bad.
+    * ``missing``: what to do if a series is NaN, or a responding member stops exporting a series from the baseline. The sample
+      is ``unknown``, or the series is ignored as in Prometheus (``skip``).
+    * ``source``: what provides the query's series, either ``scrape`` or a probe's name.
+    * ``alert``: the query is an alert expression. Its value is the number of returned series, and its threshold is ``== 0``.
     """
 
     name: str
@@ -41,7 +41,7 @@ class Indicator(Struct, frozen=True, kw_only=True):
 
     @property
     def measures(self) -> str:
-        """What the value is, for reports."""
+        """A description of the measured value, for reports."""
         return f"series returned by the alert ({self.query})" if self.alert else self.query
 
 
@@ -63,13 +63,13 @@ class ObjectiveType:
 
 
 class Objective(Struct, frozen=True, kw_only=True):
-    """What is demanded of one indicator.
+    """A service level objective (SLO): a requirement on one indicator.
 
-    ``converge``: back in the band within ``within`` of the injection named ``after`` (default: the first), then good for
-    ``settle``.
-    ``recover``: the same, counted from the revert of that injection (default: the last revert).
-    ``stay``: in the band during phase ``during``; ``allowed`` is the share of time it may be out, and bad stretches no
-    longer than ``tolerate`` (default two rounds, of events none) do not count.
+    * ``converge``: the indicator must be good again at most ``within`` after the injection named ``after`` (default: the
+      first), and stay good for ``settle``.
+    * ``recover``: the same, measured from the revert of that injection (default: the last revert).
+    * ``stay``: the indicator must be good in the phase ``during``, except for the share ``allowed``. Outages up to ``tolerate``
+      are ignored (default: two sampling intervals, or zero for events).
     """
 
     id: str
@@ -92,7 +92,7 @@ class Objective(Struct, frozen=True, kw_only=True):
 
     @property
     def observed_for(self) -> Duration:
-        """How long after its instant the indicator must be watched: ``max(within, onset_within) + settle``."""
+        """How long to observe the indicator after the injection or revert: ``max(within, onset_within) + settle``."""
         if self.within is None:
             return Duration(0)
         return max(self.within, self.onset_within or Duration(0)) + self.settle

@@ -1,4 +1,4 @@
-"""Direct checks of a member: over HTTP, TCP, or by a command the operator allowed."""
+"""Health checks of a member over HTTP, over TCP or by a command, and the probes that repeat them."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from meshkit_chaos.slo.quantities import Duration
 
 PROBE_VALUE: Final = "probe_value"
 PROBE_SERIES: Final = ("probe_success", "probe_duration_seconds", PROBE_VALUE)
-"""What probes leave of each member, besides what members export."""
+"""The metrics that probes record for each member."""
 CONNECT_ONLY_HINT: Final = (
     "add `send` and `expect` to the `tcp` check so that the member has to respond, or use an `http` check"
 )
@@ -19,12 +19,11 @@ _BYTE: Final = re.compile(rb"\\x([0-9a-fA-F]{2})")
 
 
 class HttpCheck(Struct, frozen=True, kw_only=True, tag_field="check", tag="http"):
-    """One request. Holds if the status is in ``status`` and, where ``path`` is given, the JSON answer has it.
+    """An HTTP check, which succeeds if the response has a status in ``status`` and the expected JSON value.
 
-    ``path`` is dotted (``header.member_id``, list items by number). The value found there must equal ``equals``, or the
-    value at
-    the dotted path ``equals_path``; with neither it only has to exist. ``url``, ``body``, ``headers`` and ``equals`` may hold
-    ``${…}`` templates.
+    ``path`` is an optional dotted path such as ``header.member_id``, with list items by number. The value there must equal
+    ``equals``, or the value at ``equals_path``. With neither, it only has to exist. ``url``, ``body``, ``headers`` and
+    ``equals`` may contain ``${…}`` templates.
     """
 
     url: str
@@ -38,10 +37,11 @@ class HttpCheck(Struct, frozen=True, kw_only=True, tag_field="check", tag="http"
 
 
 class TcpCheck(Struct, frozen=True, kw_only=True, tag_field="check", tag="tcp"):
-    """Holds if ``address`` (``host:port``) accepts a connection and, where ``expect`` is given, says that text.
+    r"""A TCP check, which succeeds if ``address`` (``host:port``) accepts a connection.
 
-    ``send`` is what is said first. The answer is read until the text is there, or it is over: the other end closed the
-    connection, or said ``until``. All four may hold ``${…}`` templates. ``binary``: ``\\x00`` in the last three is that byte.
+    If ``expect`` is set, the reply must also contain it. ``send`` is sent first, and the reply is read until it contains
+    ``expect`` or ``until``, or the peer closes the connection. All four strings may contain ``${…}`` templates. With
+    ``binary``, an escape such as ``\x00`` in ``send``, ``expect`` and ``until`` is one byte.
     """
 
     address: str
@@ -51,12 +51,12 @@ class TcpCheck(Struct, frozen=True, kw_only=True, tag_field="check", tag="tcp"):
     binary: bool = False
 
     def spoken(self, text: str) -> bytes:
-        """One of its texts as it goes over the connection."""
+        """Encode one of the check's strings as the bytes on the wire, resolving byte escapes if ``binary`` is set."""
         return _BYTE.sub(lambda found: bytes.fromhex(found[1].decode()), text.encode()) if self.binary else text.encode()
 
 
 class CommandCheck(Struct, frozen=True, kw_only=True, tag_field="check", tag="command"):
-    """Holds if the argument list (never a shell) ends with status 0."""
+    """A check that runs a command without a shell, and succeeds if it exits with code 0."""
 
     argv: tuple[str, ...]
 
@@ -65,11 +65,11 @@ Check = HttpCheck | TcpCheck | CommandCheck
 
 
 class Probe(Struct, frozen=True, kw_only=True):
-    """A check that runs against each member on an open-loop schedule and is recorded as series of each member.
+    """A check that runs against each member on an open-loop schedule, and is recorded as metrics.
 
-    ``probe_success{probe="NAME",member="M"}`` is 1 or 0; ``probe_duration_seconds{…}`` is the time until the answer or the
-    time-out (a stalled probe counts as long as it stalled); ``probe_value{…}`` is the number at the check's ``path``, where one
-    is. ``asked_from``: the client of the environment from whose place it asks; empty for the member's own.
+    ``probe_success{probe="NAME",member="M"}`` is 1 or 0. ``probe_duration_seconds`` is the time until the response or the
+    timeout, including any stall. ``probe_value`` is the number at the check's ``path``, if there is one. ``asked_from`` is the
+    client whose network the probe is sent from; empty means the member's own network.
     """
 
     name: str
@@ -80,7 +80,7 @@ class Probe(Struct, frozen=True, kw_only=True):
 
 
 class CheckResult(Struct, frozen=True):
-    """Whether a check held, in a few words what was seen, and the number that was found at its ``path``."""
+    """The result of a check: whether it succeeded, a short description, and the number at its ``path``."""
 
     ok: bool
     detail: str = ""

@@ -1,4 +1,4 @@
-"""Durations and ratios as types, so that no number in the project needs its unit guessed."""
+"""Types for durations and ratios, so that the unit of a number never has to be guessed."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ _LONGEST_NS: Final = 366 * 86400 * 10**9
 
 @lru_cache(maxsize=1024)
 def _nanoseconds(text: str) -> int:
+    """Parse a duration such as ``1m30s`` into nanoseconds. Raises ValueError if it is invalid or over a year."""
     stripped = text.strip()
     ns, position = 0.0, 0
     for part in _PART.finditer(stripped):
@@ -29,7 +30,7 @@ def _nanoseconds(text: str) -> int:
 
 @total_ordering
 class Duration:
-    """A span of time, held as whole nanoseconds; written ``200ms``, ``5s``, ``1m30s``."""
+    """An immutable duration in whole nanoseconds, written as ``200ms``, ``5s`` or ``1m30s``."""
 
     __slots__ = ("ns",)
     ns: int
@@ -45,7 +46,7 @@ class Duration:
 
     @classmethod
     def parse(cls, text: str) -> Duration:
-        """Read ``1m30s``. Raises ValueError with the value and the expected form."""
+        """Parse a duration such as ``1m30s``. Raises ValueError with the value and the expected form."""
         return cls(_nanoseconds(text))
 
     @classmethod
@@ -78,7 +79,7 @@ class Duration:
         return f"Duration({self.ns})"
 
     def __str__(self) -> str:
-        """Write exactly, in the largest units that need no fraction: ``1m30s``, ``1500ms``."""
+        """Format the duration exactly, in the largest units that need no fraction: ``1m30s``, ``1500ms``."""
         if self.ns == 0:
             return "0s"
         sign, rest, out = ("-" if self.ns < 0 else ""), abs(self.ns), ""
@@ -95,7 +96,7 @@ class Duration:
 
 @total_ordering
 class Ratio:
-    """A share, 0 to 1, written ``1%`` or ``0.01``."""
+    """An immutable share from 0 to 1, written as ``1%`` or ``0.01``."""
 
     __slots__ = ("value",)
     value: float
@@ -108,7 +109,7 @@ class Ratio:
 
     @classmethod
     def parse(cls, text: str) -> Ratio:
-        """Read ``5%`` or ``0.05``. Raises ValueError outside 0 to 1."""
+        """Parse ``5%`` or ``0.05``. Raises ValueError if the text is invalid or outside 0 to 1."""
         found = re.fullmatch(r"\s*(\d+(?:\.\d+)?)\s*(%?)\s*", text)
         if not found:
             raise ValueError(f"{text!r} is not a share; expected a percentage such as 5% or a number from 0 to 1")

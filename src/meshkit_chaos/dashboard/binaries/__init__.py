@@ -1,1 +1,1 @@
-"""The page of the executables that were deployed, and how their sizes changed."""
+"""The dashboard page that lists the deployed binaries and shows how their sizes changed."""

@@ -1,4 +1,4 @@
-"""The page of deployed executables: digest, kind and size of each, and how its size changed. Pure."""
+"""The Binaries page: the digest, kind and size of each deployed binary, and how its size changed."""
 
 from __future__ import annotations
 
@@ -17,7 +17,10 @@ from meshkit_chaos.report.escape import one_line
 
 
 class BuiltRow(Struct, frozen=True, kw_only=True):
-    """``change``: of the size since the previous build, in words; ``jump``: it is a large one."""
+    """A table row for one build of a binary.
+
+    ``change`` is the formatted size change since the previous build, and ``jump`` is true if that change is large.
+    """
 
     when: str
     href: str
@@ -30,13 +33,16 @@ class BuiltRow(Struct, frozen=True, kw_only=True):
 
     @property
     def search(self) -> str:
-        """The text that the filter searches."""
+        """The text that the page's filter box matches against."""
         jump = "jump" if self.jump else ""
         return " ".join((self.when, self.subject, self.digest, self.kind, self.change, jump)).lower()
 
 
 class BinaryBlock(Struct, frozen=True, kw_only=True):
-    """One executable. ``number``: makes the ids on the page unique."""
+    """The page section for one binary: a summary, a size chart and a table of builds.
+
+    ``number`` makes the HTML ids on the page unique.
+    """
 
     number: int
     name: str
@@ -46,7 +52,10 @@ class BinaryBlock(Struct, frozen=True, kw_only=True):
 
 
 def binaries(built: Sequence[Built], *, here: str) -> tuple[BinaryBlock, ...]:
-    """``built``: newest first. Of successive invocations with the same bytes, only the first is shown."""
+    """Build one page section for each binary name. ``builds`` must be sorted newest first.
+
+    Of consecutive invocations that deployed the same bytes, only the first gets a table row.
+    """
     names = dict.fromkeys(one.name for one in built)
     return tuple(
         _block(number, name, [one for one in built if one.name == name], here=here) for number, name in enumerate(names, 1)
@@ -54,6 +63,7 @@ def binaries(built: Sequence[Built], *, here: str) -> tuple[BinaryBlock, ...]:
 
 
 def _block(number: int, name: str, built: Sequence[Built], *, here: str) -> BinaryBlock:
+    """Build the summary, size chart and table rows for one binary."""
     changed = [one for one, older in zip(built, (*built[1:], None), strict=True) if older is None or older.digest != one.digest]
     href = {one.invocation: paths.relative(paths.invocation(one.invocation), here=here) for one in built}
     shown = one_line(name) or "(unnamed)"
@@ -67,6 +77,7 @@ def _block(number: int, name: str, built: Sequence[Built], *, here: str) -> Bina
 
 
 def _sentence(changed: Sequence[Built]) -> str:
+    """Describe a binary's current size, its number of digests and its largest size change."""
     summary = f"{readable_size(changed[0].size)} now, {counted(len(changed), 'digest')} since {day(changed[-1].at)}"
     share, one = max(
         ((size_change(one, older), one) for one, older in zip(changed, (*changed[1:], None), strict=True)),
@@ -78,6 +89,7 @@ def _sentence(changed: Sequence[Built]) -> str:
 
 
 def _row(one: Built, older: Built | None, href: str) -> BuiltRow:
+    """Build the table row for one build, including its size change since the previous build."""
     share = size_change(one, older)
     return BuiltRow(
         when=minute(one.at),
@@ -92,6 +104,7 @@ def _row(one: Built, older: Built | None, href: str) -> BuiltRow:
 
 
 def binaries_text(sources: Sources, here: str, parameters: Mapping[str, str]) -> str:
+    """Render the Binaries page as HTML, from the recent invocations."""
     del parameters
     built = sources.reader.built([one.invocation for one in sources.reader.newest(RECENT_INVOCATIONS)])
     return sources.page("binaries.html.j2", here=here, title="Binaries", binaries=binaries(built, here=here))

@@ -1,6 +1,7 @@
-"""Draws the size of an executable over its builds. Large changes have a label with the build. Pure.
+"""An SVG chart of a binary's size across builds, in which large changes are labelled with the build.
 
-Builds are evenly spaced, the newest at the right. The axis does not start at zero, so that changes of a few percent are seen.
+Builds are evenly spaced, with the newest on the right. The axis does not start at zero, so that changes of a few percent are
+visible.
 """
 
 from __future__ import annotations
@@ -19,23 +20,23 @@ from meshkit_chaos.report.axis import ValueAxis, value_axis
 
 HEIGHT: Final = 130.0
 JUMP: Final = 0.02
-"""Change of size, as a share, from which a build is marked."""
+"""The relative size change at or above which a build is highlighted."""
 _TOP, _BOTTOM = 24.0, 104.0
 _MOST_LABELS: Final = 8
 
 
 def size_change(one: Built, older: Built | None) -> float:
-    """The change since the previous build, as a share of its size; 0 if there is none."""
+    """Return the size change as a fraction of the previous build's size, or 0 if there is no previous build."""
     return 0.0 if older is None or not older.size else (one.size - older.size) / older.size
 
 
 def percent_words(share: float) -> str:
-    """Write ``+1.5 %``."""
+    """Format a fraction as a signed percentage, such as ``+1.5 %``."""
     return f"{100 * share:+.1f} %"
 
 
 def readable_size(size: int) -> str:
-    """Write ``4.20 MB``; a megabyte is a million bytes."""
+    """Format a number of bytes in decimal units, such as ``4.20 MB``. A megabyte is a million bytes."""
     for unit, factor in (("GB", 10**9), ("MB", 10**6), ("kB", 10**3)):
         if size >= factor:
             return f"{size / factor:.2f} {unit}"
@@ -43,7 +44,10 @@ def readable_size(size: int) -> str:
 
 
 def size_drawing(built: Sequence[Built], *, name: str, href: dict[str, str]) -> Markup:
-    """``built``: of one executable, oldest first, at least one. ``href``: by invocation."""
+    """Draw the size of one binary across its builds as an SVG step chart.
+
+    ``builds`` is sorted oldest first and must not be empty. ``href`` maps invocation ids to links.
+    """
     axis = value_axis(tuple(float(one.size) for one in built), top=_TOP, bottom=_BOTTOM)
     width = 100 / len(built)
     pairs = list(zip(built, (None, *built), strict=False))
@@ -75,6 +79,7 @@ def size_drawing(built: Sequence[Built], *, name: str, href: dict[str, str]) -> 
 
 
 def _step(one: Built, older: Built | None, axis: ValueAxis, *, x: float, width: float, href: str, with_label: bool) -> Markup:
+    """Draw one build's step in the size chart, with a tooltip, a link and an optional label."""
     y, share = axis.at(one.size), size_change(one, older)
     tone: VerdictName = "inconclusive" if abs(share) >= JUMP else "not-run"
     words = f"{day(one.at)}, {short_build(one.subject)}: {readable_size(one.size)}"
@@ -91,14 +96,17 @@ def _step(one: Built, older: Built | None, axis: ValueAxis, *, x: float, width: 
 
 
 def _level(x: float, width: float, y: float, tone: VerdictName) -> Markup:
+    """Draw the horizontal bar that marks the size of one build."""
     return svg.rect(x, width, y=y - 2, height=4, class_=f"mark {tone} block")
 
 
 def _ends(built: Sequence[Built]) -> list[Markup]:
+    """Draw the dates of the first and the last build below the chart."""
     last = [svg.text(day(built[-1].at), x=100, y=HEIGHT - 8, anchor="end", class_="tick")] if len(built) > 1 else []
     return [svg.text(day(built[0].at), x=0, y=HEIGHT - 8, class_="tick"), *last]
 
 
 def _in_words(built: Sequence[Built], name: str) -> str:
+    """Return the chart's text alternative: the binary's oldest and newest size, with dates."""
     newest, oldest = built[-1], built[0]
     return f"{name}: {readable_size(oldest.size)} on {day(oldest.at)}, {readable_size(newest.size)} on {day(newest.at)}"

@@ -1,1 +1,1 @@
-"""Answers that are kept between requests: queries of the history, and the decision of the gate."""
+"""Caches that outlive a request: the results of history queries, and the gate's decision."""

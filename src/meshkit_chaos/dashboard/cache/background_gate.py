@@ -1,8 +1,10 @@
-"""Makes the gate's decision in the background, because over a large history it takes seconds and a page must not.
+"""Computes the gate's decision in a background thread, because it can take seconds on a large history.
 
-One thread decides, and pauses while pages are being made: the interpreter runs one thread at a time, so pages would become
-slow. A page waits only a moment for the decision, and is told whether it is up to date. The gate decides again when the history
-or the overrides change, and after a while, because evidence grows old. The longer a decision took, the longer it is kept.
+The thread pauses while pages are being rendered: the interpreter runs one thread at a time, so it would slow them down. A page
+waits only briefly for the decision, and learns whether the decision is up to date.
+
+The decision is recomputed when the history or the overrides change, and also periodically, because evidence becomes stale. The
+longer a decision took to compute, the longer it is cached.
 """
 
 from __future__ import annotations
@@ -21,44 +23,54 @@ from meshkit_chaos.history.memory import newest_of_each
 from meshkit_chaos.history.model import Ask, HistoryReader, PastInvocation, PastScenario
 
 MAX_PAUSE_S: Final = 0.25
-"""Maximum pause before each query, so that many readers slow the decision down but never stop it."""
+"""The maximum pause before each query, so that heavy traffic slows the decision down but never stops it."""
 SCENARIOS_PER_QUERY: Final = 2
-"""Scenarios in one query: with 200 results each, it takes about 10 ms."""
+"""The number of scenarios per history query. With 200 results each, a query takes about 10 ms."""
 
 PATIENCE_S: Final = 0.04
-"""How long a page waits for a decision."""
+"""How long a page waits for a decision, in seconds."""
 RENEW_AFTER: Final = 20
-"""A decision is renewed when it is this many times as old as it took to make, and out of date at twice that age."""
+"""The age at which a decision is refreshed, as a multiple of its computation time.
+
+The decision is stale at twice that age.
+"""
 _HOPELESS: Final = 5
-"""Pages do not wait at all if the last decision took this many times the patience."""
+"""Pages do not wait at all if the last decision took more than this multiple of the wait time."""
 _LEAST_NS: Final = 5 * 10**9
-"""Age up to which a decision is never out of date, however quickly it was made."""
+"""The age up to which a decision is never stale, however quickly it was computed."""
 
 
 class GateAnswer(Struct, frozen=True, kw_only=True):
-    """``current``: the decision is about the history as it is now. Otherwise it is an older one, or there is none yet."""
+    """The latest available gate decision, and whether it is up to date.
+
+    ``current`` is true if the decision reflects the current history. Otherwise it is an older decision, or there is none yet.
+    """
 
     decision: Decision | None = None
     current: bool = True
 
 
 class GateDecider:
-    """Decides at once, for callers that can wait. ``traffic``: the pages that are being made."""
+    """A source of gate decisions that computes them synchronously, for callers that can wait.
+
+    ``traffic`` tracks the pages that are being rendered.
+    """
 
     def __init__(self, traffic: Traffic | None = None) -> None:
         self.traffic = traffic or Traffic()
 
     def yielding(self, reader: HistoryReader) -> HistoryReader:
-        """The reader to use for the decision."""
+        """Return the history reader with which to compute the decision."""
         return reader
 
     def answer(self, about: object, make: Callable[[], Decision | None]) -> GateAnswer:
+        """Compute the gate's decision immediately and return it as up to date."""
         del about
         return GateAnswer(decision=make())
 
 
 class BackgroundGate(GateDecider):
-    """Decides in a thread of its own. Safe for threads."""
+    """A thread-safe source of gate decisions that computes them in a background thread and caches the latest."""
 
     def __init__(
         self,
@@ -77,18 +89,22 @@ class BackgroundGate(GateDecider):
         self._held: _Held | None = None
 
     def yielding(self, reader: HistoryReader) -> HistoryReader:
-        """A reader that pauses while pages are being made."""
+        """Return a history reader that pauses while pages are being rendered."""
         return YieldingReader(reader, self._give_way)
 
     def _give_way(self) -> None:
+        """Wait while pages are being rendered, and add the delay to the total time paused."""
         began = self._clock.monotonic_ns()
         self.traffic.give_way()
         self._gave_ns += self._clock.monotonic_ns() - began
 
     def answer(self, about: object, make: Callable[[], Decision | None]) -> GateAnswer:
-        """``about``: what the decision depends on besides the history. Raises what ``make`` raised."""
+        """Return the cached decision, starting a new computation and waiting briefly if it is out of date.
+
+        ``inputs`` is whatever the decision depends on besides the history. Re-raises any error from ``compute``.
+        """
         key = (self._state(), about)
-        for _ in range(2):  # the first may have to wait for one about an older state
+        for _ in range(2):  # the first pass may await an outdated computation
             with self._lock:
                 if self._held is not None and self._held.key == key and self._clock.monotonic_ns() < self._held.until:
                     return self._held.answer(current=True)
@@ -102,7 +118,7 @@ class BackgroundGate(GateDecider):
         return held.answer(current=held.key == key and self._clock.monotonic_ns() <= held.too_old, again=held.key != key)
 
     def _waited(self, work: Future[None]) -> bool:
-        """Wait a moment, if there is hope. Returns whether the decision is made."""
+        """Wait briefly for the decision, unless the last one was too slow, and return whether it is ready."""
         if self._hopeless and not work.done():
             return False
         try:
@@ -113,21 +129,23 @@ class BackgroundGate(GateDecider):
         return True
 
     def _begun(self, key: Any, make: Callable[[], Decision | None]) -> Future[None]:
+        """Start computing the decision in a daemon thread, and return a future for its completion."""
         work: Future[None] = Future()
         threading.Thread(target=self._decide, args=(work, key, make), name="gate", daemon=True).start()
         return work
 
     def _decide(self, work: Future[None], key: Any, make: Callable[[], Decision | None]) -> None:
+        """Compute the decision, cache it or its error, and complete the future."""
         began, gave = self._clock.monotonic_ns(), self._gave_ns
         decision, problem = None, None
         self._give_way()
         try:
             decision = make()
-        except BaseException as error:  # noqa: BLE001  # whoever asks is told
+        except BaseException as error:  # noqa: BLE001  # re-raised in the requesting thread
             problem = error
         ended = self._clock.monotonic_ns()
         with self._lock:
-            took = ended - began - (self._gave_ns - gave)  # the work itself
+            took = ended - began - (self._gave_ns - gave)  # excludes pauses
             self._held = _Held(key, decision, problem, took=took, ended=ended)
             self._hopeless = took > _HOPELESS * self._patience_s * 10**9
             self._work = None
@@ -135,7 +153,10 @@ class BackgroundGate(GateDecider):
 
 
 class _Held:
-    """A decision, or the problem that prevented it, which is raised until a later attempt succeeds."""
+    """A cached gate decision with its expiry times, or the error that prevented the decision.
+
+    The error is re-raised until a later attempt succeeds.
+    """
 
     def __init__(self, key: Any, decision: Decision | None, problem: BaseException | None, *, took: int, ended: int) -> None:
         self.key, self._decision, self._problem = key, decision, problem
@@ -143,14 +164,17 @@ class _Held:
         self.too_old = ended + max(2 * RENEW_AFTER * took, _LEAST_NS)
 
     def answer(self, *, current: bool, again: bool = False) -> GateAnswer:
-        """``again``: the state changed since, so an old problem does not matter any more."""
+        """Return the cached decision, or re-raise the cached error.
+
+        If ``state_changed`` is true, the error is obsolete and is not raised.
+        """
         if self._problem is not None and not again:
             raise self._problem
         return GateAnswer(decision=self._decision, current=current)
 
 
 class Traffic:
-    """Knows which threads are making a page. Safe for threads."""
+    """A thread-safe record of the threads that are rendering a page, so that background work can yield to them."""
 
     def __init__(self) -> None:
         self._calm = threading.Condition()
@@ -158,7 +182,7 @@ class Traffic:
 
     @contextmanager
     def page(self) -> Iterator[None]:
-        """Use while this thread makes a page."""
+        """Mark the current thread as rendering a page for the duration of the context."""
         self._enter()
         try:
             yield
@@ -167,7 +191,7 @@ class Traffic:
 
     @contextmanager
     def aside(self) -> Iterator[None]:
-        """Use while this thread waits in the middle of its page: nothing needs to pause for that."""
+        """Mark the current thread as not rendering while it waits mid-page, so that nothing pauses for it."""
         was_making = self._leave()
         try:
             yield
@@ -176,12 +200,13 @@ class Traffic:
                 self._enter()
 
     def give_way(self, most_s: float = MAX_PAUSE_S) -> bool:
-        """Wait until no page is being made. False if that took too long."""
+        """Wait until no page is being rendered. Return False on timeout."""
         with self._calm:
             return self._calm.wait_for(lambda: not self._making, timeout=most_s)
 
     @property
     def making(self) -> int:
+        """The number of threads that are rendering a page."""
         with self._calm:
             return len(self._making)
 
@@ -190,6 +215,7 @@ class Traffic:
             self._making.add(threading.get_ident())
 
     def _leave(self) -> bool:
+        """Mark the current thread as no longer rendering, and return whether it was."""
         with self._calm:
             was_making = threading.get_ident() in self._making
             self._making.discard(threading.get_ident())
@@ -199,9 +225,9 @@ class Traffic:
 
 
 class YieldingReader(HistoryReader):
-    """Gives the answers of ``reader``, and pauses before each query. It asks for a few scenarios at a time.
+    """A history reader that pauses before each query, and queries only a few scenarios at a time.
 
-    The parts of an answer may be of different moments: whoever uses it checks afterwards that nothing changed.
+    The parts of a result may be read at different times, so the caller must check afterwards that the history did not change.
     """
 
     def __init__(self, reader: HistoryReader, give_way: Callable[[], None]) -> None:

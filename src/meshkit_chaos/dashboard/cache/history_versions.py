@@ -1,7 +1,7 @@
-"""Numbers the versions of a history, and knows which invocations changed between two of them.
+"""Assigns version numbers to a history, and tracks which invocations changed between two versions.
 
-``state`` is cheap and is read each time; ``changed`` is asked only when the state is another one. Other traffic in the same
-database changes the state but no invocation, and makes no new version.
+The ``state`` callback is cheap and is called every time. ``changed`` is called only when the state differs. Unrelated writes to
+the same database change the state but no invocation, and do not create a version.
 """
 
 from __future__ import annotations
@@ -14,11 +14,11 @@ from typing import Final
 from meshkit_chaos.history.changed import Changed, Moment
 
 _REMEMBERED: Final = 64
-"""Versions whose changes are known. Since an older one, anything may have changed."""
+"""The number of versions whose changes are remembered. Since any older version, anything may have changed."""
 
 
 class HistoryVersions:
-    """The versions of one history. Safe for threads."""
+    """A thread-safe version counter for one history, which also records the invocations changed in each version."""
 
     def __init__(self, state: Callable[[], Hashable], changed: Callable[[Moment | None], Changed]) -> None:
         self._state, self._changed = state, changed
@@ -29,7 +29,7 @@ class HistoryVersions:
         self._changes: deque[frozenset[str] | None] = deque(maxlen=_REMEMBERED)
 
     def now(self) -> int:
-        """The current version. What is read after this call is at least as new."""
+        """Return the current version. Anything that is read after this call is at least as new."""
         state = self._state()
         with self._lock:
             if self._moment is None or state != self._last_state:
@@ -41,7 +41,7 @@ class HistoryVersions:
             return self._version
 
     def since(self, version: int) -> frozenset[str] | None:
-        """The invocations that changed since a version, and perhaps others; None if any may have."""
+        """Return a superset of the invocations that changed since a version, or None if any may have changed."""
         with self._lock:
             count = self._version - version
             if count > len(self._changes):
@@ -55,6 +55,6 @@ class HistoryVersions:
 
 
 def anything_changed(since: Moment | None) -> Changed:
-    """For a history that does not know what changed: any invocation may have."""
+    """Report that any invocation may have changed. This is the default for a history that cannot track changes."""
     del since
     return Changed(moment=Moment(watch=0, form="", seen=""), invocations=None)

@@ -1,7 +1,7 @@
-"""A reader of a history that keeps its answers, because many pages ask the same questions.
+"""A caching history reader, because many pages run the same queries.
 
-Before each answer it checks whether the history changed, so pages are never out of date. After an import it reads only what is
-new, if it can. Threads that need the same kind of answer wait for each other instead of all reading it.
+The reader checks for changes to the history before each query, so pages are never out of date. After an import it reads only
+the new data where possible. Threads that need the same kind of query wait for each other instead of all running it.
 """
 
 from __future__ import annotations
@@ -18,21 +18,27 @@ from meshkit_chaos.history.model import Ask, Built, Cell, InvocationResults, Ove
 from meshkit_chaos.slo.codec import encode
 
 ALL_NEWEST = Ask(newest=1, invalidated=True)
-"""The question behind ``known``: the newest result of each scenario."""
+"""The query behind ``known``: the newest result of each scenario."""
 
 Update = Callable[[Any, frozenset[str]], Any]
-"""An old answer and the invocations that changed since → the new answer; None if the history must be asked again."""
+"""A function that updates a cached value, given the invocations that changed.
+
+It returns None to force a new query.
+"""
 Part = TypeVar("Part", Cell, Built)
 
 _FEW: Final = 8
-"""Changed invocations up to which updating an answer is faster than asking again."""
+"""The number of changed invocations up to which updating a cached value is faster than querying again."""
 _CELLS: Final = 200_000
 _BUILT: Final = 5_000
-"""Values that are kept at most, for all invocations together."""
+"""The maximum number of cached values, across all invocations."""
 
 
 class CachedReader(OverviewReader):
-    """Gives the answers of ``reader``. ``state``: a value that changes whenever an answer would. ``changed``: what changed."""
+    """A history reader that caches the query results of another reader until the history changes.
+
+    ``state`` returns a value that changes whenever a query result would. ``changed`` reports which invocations changed.
+    """
 
     def __init__(
         self,
@@ -53,6 +59,7 @@ class CachedReader(OverviewReader):
         return known
 
     def _known_updated(self, held: tuple[PastScenario, ...], changed: frozenset[str]) -> tuple[PastScenario, ...] | None:
+        """Update the cached newest result of each scenario, or return None if a full query is needed."""
         if len(changed) > _FEW:
             return None
         found = updated_results(held, ALL_NEWEST, {name: self.heads(name) for name in sorted(changed)})
@@ -76,7 +83,10 @@ class CachedReader(OverviewReader):
         return tuple(sorted(found, key=lambda one: (one.at, one.invocation, one.name), reverse=True))
 
     def results(self, ask: Ask) -> tuple[PastScenario, ...]:
-        """Answers about single scenarios are not kept: there may be thousands."""
+        """Return the results that match a query, from the cache where possible.
+
+        Queries for specific scenarios are not cached, because there may be thousands of them.
+        """
         if ask.scenarios or ask.newest is None:
             return self._reader.results(ask)
         results: tuple[PastScenario, ...] = self._results.answer(
@@ -87,6 +97,7 @@ class CachedReader(OverviewReader):
         return results
 
     def _results_of(self, changed: frozenset[str]) -> Mapping[str, tuple[PastScenario, ...]]:
+        """Load the results of each changed invocation. An invocation that no longer exists has none."""
         found = {name: self.invocation(name) for name in sorted(changed)}
         return {name: whole[1] if whole is not None else () for name, whole in found.items()}
 
@@ -103,7 +114,7 @@ class CachedReader(OverviewReader):
         return heads
 
     def invocation(self, name: str) -> InvocationResults | None:
-        """Kept because the page that compares needs the newest ones every time."""
+        """Return an invocation with its results, cached because the Compare page needs the newest ones every time."""
         found: InvocationResults | None = self._invocations.answer(
             name, lambda: self._reader.invocation(name), _unless_changed(name)
         )
@@ -114,16 +125,17 @@ class CachedReader(OverviewReader):
 
 
 def _unless_changed(name: str) -> Update:
+    """Return a cache updater that keeps the cached value unless the given invocation changed."""
     return lambda held, changed: None if name in changed else held
 
 
 def never_updated(held: Any, changed: frozenset[str]) -> None:
-    """For answers that cannot be updated."""
+    """Return None to force a new query. This is the updater for values that cannot be updated incrementally."""
     del held, changed
 
 
 class AnswerCache:
-    """Answers of one kind. Keeps the last used ones, up to ``most``."""
+    """A least-recently-used cache for one kind of query, whose entries are refreshed when the history changes."""
 
     def __init__(self, versions: HistoryVersions, *, most: int) -> None:
         self._versions, self._most = versions, most
@@ -131,7 +143,10 @@ class AnswerCache:
         self._answers: OrderedDict[Hashable, tuple[int, Any]] = OrderedDict()
 
     def answer(self, key: Hashable, make: Callable[[], Any], extend: Update = never_updated) -> Any:
-        """The kept answer if nothing changed, else one from ``extend`` (the old one, updated) or ``make`` (a new one)."""
+        """Return the cached value for a key, refreshing it first if the history has changed.
+
+        ``update`` refreshes the old value incrementally. If it cannot, ``load`` computes a new value.
+        """
         now = self._versions.now()
         with self._lock:
             version, held = self._answers.get(key, (-1, None))
@@ -144,13 +159,14 @@ class AnswerCache:
             return held
 
     def _of_now(self, version: int, held: Any, make: Callable[[], Any], extend: Update) -> Any:
+        """Update a value cached at ``version`` incrementally if possible, and otherwise load it again."""
         changed = self._versions.since(version) if version >= 0 else None
         found = extend(held, changed) if changed is not None else None
         return make() if found is None else found
 
 
 class InvocationCache(Generic[Part]):
-    """Values that belong to one invocation each. Keeps those of the last used invocations, up to ``most`` values."""
+    """A least-recently-used cache of values grouped by invocation, limited by the total number of values."""
 
     def __init__(self, versions: HistoryVersions, *, most: int) -> None:
         self._versions, self._most = versions, most
@@ -159,7 +175,7 @@ class InvocationCache(Generic[Part]):
         self._held: OrderedDict[str, list[Part]] = OrderedDict()
 
     def of(self, invocations: Sequence[str], read: Callable[[Sequence[str]], Iterable[Part]]) -> list[Part]:
-        """The values of these invocations, in their order. ``read`` gives those that are not kept."""
+        """Return the values of the invocations in order, calling ``read`` for invocations that are not cached."""
         now = self._versions.now()
         wanted = list(dict.fromkeys(invocations))
         with self._lock:
@@ -174,6 +190,7 @@ class InvocationCache(Generic[Part]):
             return found
 
     def _move_on(self, now: int) -> None:
+        """Drop the entries of invocations that changed, and advance the cache to the given history version."""
         if now <= self._version:
             return
         changed = self._versions.since(self._version)
@@ -182,6 +199,7 @@ class InvocationCache(Generic[Part]):
         self._version = now
 
     def _take_in(self, names: Sequence[str], values: Iterable[Part]) -> None:
+        """Cache the values by invocation. A named invocation without values gets an empty entry."""
         came: dict[str, list[Part]] = {name: [] for name in names}
         for one in values:
             came[one.invocation].append(one)
@@ -189,6 +207,7 @@ class InvocationCache(Generic[Part]):
         self._count += sum(map(len, came.values()))
 
     def _let_go(self) -> None:
+        """Drop the least recently used invocations until the cache is within its capacity."""
         while self._count > self._most or len(self._held) > self._most:
             self._count -= len(self._held.popitem(last=False)[1])
 
@@ -196,9 +215,10 @@ class InvocationCache(Generic[Part]):
 def updated_results(
     held: Sequence[PastScenario], ask: Ask, changed: Mapping[str, Sequence[PastScenario]]
 ) -> tuple[PastScenario, ...] | None:
-    """Update the newest results of each scenario. ``changed``: all results of the invocations that changed, newest first.
+    """Merge the results of changed invocations into the cached newest results of each scenario.
 
-    None if a kept result is gone or no longer fits (it was pruned or marked): then an older one, unknown here, takes its place.
+    ``changed`` holds all results of each changed invocation, newest first. Return None if a cached result was pruned or marked
+    so that it no longer matches, because an older result that is not cached then takes its place.
     """
     came = [one for several in changed.values() for one in several if asked(one, ask)]
     instants = {(one.invocation, one.scenario): one.at for one in came}

@@ -1,1 +1,1 @@
-"""What changed for good in the runs of a scenario, since when, and which builds are suspected."""
+"""Detection of lasting changes in a scenario's runs: what changed, when, and which builds are suspects."""

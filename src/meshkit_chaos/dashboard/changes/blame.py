@@ -1,7 +1,7 @@
-"""Which builds are suspected of a failure: the same answer for every page. Pure.
+"""Determines which builds are suspects for a failure, so that every page names the same ones.
 
-A lasting change comes first, because a single pass between two failures may be luck. If there is none, it is what changed
-between the last pass and the first failure after it.
+A lasting change takes precedence, because a single pass between two failures may be luck. Without one, the explanation is
+whatever changed between the last pass and the first failure after it.
 """
 
 from __future__ import annotations
@@ -27,19 +27,25 @@ from meshkit_chaos.judge.verdict import VerdictName
 
 
 class HasVerdict(Protocol):
-    """Anything with a verdict."""
+    """Any object that has a verdict."""
 
     @property
     def verdict(self) -> VerdictName: ...
 
 
 SCENARIO_RESULTS: Final = 90
-"""Newest results of a scenario that pages look at. All use the same number, so that they suspect the same builds."""
+"""The number of newest results per scenario that pages read.
+
+All pages share it, so that they name the same suspects.
+"""
 Result = TypeVar("Result", bound=HasVerdict)
 
 
 class Suspicion(Struct, frozen=True, kw_only=True):
-    """``suspicion``: the suspected builds; ``change``: what changed, since when; ``compare``: a link to the commits."""
+    """The likely cause of a failure, as display text.
+
+    ``suspicion`` names the suspect builds, ``change`` describes what changed and when, and ``compare`` links to the commits.
+    """
 
     suspicion: str
     change: str
@@ -47,9 +53,10 @@ class Suspicion(Struct, frozen=True, kw_only=True):
 
 
 def since_last_pass(result: Result, line: Sequence[Result]) -> tuple[Result, Result | None, int]:
-    """The first bad result since the last pass, that pass, and the number of bad results since.
+    """Return the first bad result since the last pass, that pass, and the number of bad results since it.
 
-    ``line``: results, newest first; ``result``: the one to explain. If it is a failure, only failures count as bad.
+    ``results`` is sorted newest first and contains ``result``, the one to explain. If ``result`` is a failure, only failures
+    count as bad.
     """
     bad, count = result, 0
     for one in line[line.index(result) :]:
@@ -61,7 +68,10 @@ def since_last_pass(result: Result, line: Sequence[Result]) -> tuple[Result, Res
 
 
 def blame(results: Sequence[PastScenario], *, branch: str, compare: str = "") -> Suspicion | None:
-    """What explains the failures on a branch. ``results``: of one scenario, newest first. None if nothing does."""
+    """Return the likely cause of a scenario's failure on a branch, or None if nothing explains it.
+
+    ``results`` belong to one scenario and are sorted newest first.
+    """
     own = [one for one in results if one.counts and branch_of(one.subject) == branch]
     failed = deciding_result(own)
     if failed is None or failed.verdict != "fail":
@@ -73,7 +83,10 @@ def blame(results: Sequence[PastScenario], *, branch: str, compare: str = "") ->
 
 
 def _by_a_setting(failed: PastScenario, own: Sequence[PastScenario]) -> Suspicion | None:
-    """A single failure shows no lasting change, but whether something else than the build changed is known."""
+    """Attribute a failure to something other than the build that changed since the last pass, if anything did.
+
+    A single failure cannot show a lasting change, but a changed setting is a known fact.
+    """
     bad, good, _ = since_last_pass(failed, own)
     if good is None:
         return None
@@ -83,7 +96,10 @@ def _by_a_setting(failed: PastScenario, own: Sequence[PastScenario]) -> Suspicio
 
 
 def explaining_change(found: Sequence[LastingChange], failed: PastScenario) -> LastingChange | None:
-    """The change to the worse that explains a failure: of how often it fails, else of the time that was too long."""
+    """Return the lasting change for the worse that explains a failure, or None.
+
+    A change in the failure rate takes precedence over a change in the time of a failed objective.
+    """
     mine = [one for one in found if one.branch == branch_of(failed.subject)]
     missed = {objective.name for run in failed.runs for objective in run.objectives if objective.verdict == "fail"}
     for objective in ("", *sorted(missed)):

@@ -1,13 +1,13 @@
-"""Finds lasting changes in a series of runs: of their times, or of how often they failed. It explains, and never gates. Pure.
+"""Change-point detection for the recovery times or the failure rate of a series of runs.
 
-Takes the runs, oldest first, and the places where a change may be: not between two runs of one invocation, which have the same
-build. Splits the series in two where the halves differ most, else cuts out a spell that came and went; then does the same with
-each part. No distribution is assumed: a run is slower than another only if their intervals do not overlap, as in the gate's
-rank test.
+The results explain failures and never affect the gate. The input is the runs, oldest first, and the positions at which a change
+may occur: never between two runs of one invocation, which test the same build. The series is split where its two parts differ
+most. Failing that, a temporary episode is cut out. Each part is then split in the same way. No distribution is assumed: as in
+the gate's rank test, a run is slower than another only if their intervals do not overlap.
 
 False alarms are bounded: if runs are exchangeable, at most the stated share of series shows a change. Runs that drift or depend
-on each other (a slow week of the machine) are not exchangeable. They show changes more often, and rightly so: the runs did
-change, though perhaps not because of a build.
+on each other, such as during a slow week on one machine, are not exchangeable. They show changes more often, and correctly so:
+the runs did change, although perhaps not because of a build.
 """
 
 from __future__ import annotations
@@ -27,37 +27,46 @@ from meshkit_chaos.dashboard.changes.exact_chance import chance_anywhere
 from meshkit_chaos.gate.exact_tests import Span, fisher
 
 FALSE_ALARMS: Final = 0.01
-"""Maximum share of scenario pages that show a change though nothing changed. All series of a page share it."""
+"""The maximum share of scenario pages that show a change although there was none.
+
+All series on a page share it.
+"""
 LEAST_SIDE: Final = 3
-"""Minimum number of runs on each side of a change: two slow runs are no lasting change."""
+"""The minimum number of runs on each side of a change. Two slow runs are not a lasting change."""
 _PEAKS: Final = 12
-"""Candidates whose chance is computed. Fewer could only miss a change, never invent one."""
+"""The number of candidates for which a p-value is computed.
+
+A lower number can miss a change, but never invents one.
+"""
 _ENDS: Final = 60
-"""Places that are tried as the ends of a spell. In longer series, later splits find the exact ones."""
+"""The number of positions tried as the ends of an episode. In longer series, later splits find the exact ends."""
 _TURNS: Final = 40
-"""Maximum steps of Newton's method."""
 _STEEP: Final = 40.0
-"""Exponents are cut here, so that they do not overflow."""
+"""The limit to which exponents are clamped to prevent overflow."""
 _PLAUSIBLE: Final = 7.35
-"""The 95 % point of the place of a change. Source: B. E. Hansen, *Econometrica* 68 (2000) 575-603, table 1."""
+"""The 95 % critical value for the location of a change point.
+
+Source: B. E. Hansen, *Econometrica* 68 (2000) 575-603, table 1.
+"""
 
 Scoring = Callable[[int, int], Sequence[float]]
-"""The scores of the runs from one place to another, compared with each other. A high score is bad."""
+"""A function that scores the runs between two positions relative to each other. A higher score is worse."""
 _Chance = Callable[[Sequence[float], int, float], float]
-"""Scores, a place and a distance → a bound of the chance that the runs from there on are that far from their share."""
+"""A function that bounds the p-value, given the scores, a position and the deviation from there on."""
 _Joined = Callable[[Sequence[float], int, float], float]
-"""The chance at the best of many places → the chance that any place looks that bad."""
+"""A multiple-testing correction, which turns the smallest p-value into a p-value for the series."""
 _Stretch = tuple[int, int]
-"""Start and end, as in a slice."""
+"""A start and an end index, as in a slice."""
 _Values = tuple[tuple[float, int], ...]
-"""Each score with its number of runs."""
+"""Each distinct score with its number of runs."""
 
 
 class ChangePoint(Struct, frozen=True, kw_only=True):
-    """From the run ``at`` on, runs differ from those before. ``earliest`` to ``latest``: where the change may as well be.
+    """A position in a series from which the runs differ from the earlier runs.
 
-    ``start``, ``end``: the runs that were compared, from the previous change to the next one. ``up``: it got worse. ``p``: a
-    bound of the chance to see such a change if there was none.
+    ``at`` is the first changed run, and ``earliest`` to ``latest`` is the plausible range for it. ``start`` and ``end`` delimit
+    the compared runs, from the previous change to the next. ``up`` is true if the runs got worse. ``p`` is an upper bound on
+    the probability of seeing such a change by chance.
     """
 
     at: int
@@ -70,14 +79,21 @@ class ChangePoint(Struct, frozen=True, kw_only=True):
 
 
 def changes_of_times(spans: Sequence[Span], *, places: Sequence[int] | None = None, level: float) -> tuple[ChangePoint, ...]:
-    """Changes of the times. ``places``: the runs before which a change may be; None: any."""
+    """Find the change points in a series of recovery times, at the significance level ``level``.
+
+    ``positions`` are the indexes of the runs before which a change may occur. None allows any index.
+    """
     return _changes(len(spans), lambda start, end: sure_scores(spans[start:end]), chance_of_sum, places=places, level=level)
 
 
 def changes_of_failures(
     failed: Sequence[bool], *, places: Sequence[int] | None = None, level: float, sharp: bool = False
 ) -> tuple[ChangePoint, ...]:
-    """Changes of the share of failures. ``places``: as for times. ``sharp``: use the exact chance instead of a bound."""
+    """Find the change points in the failure rate of a series of runs, at the significance level ``level``.
+
+    ``positions`` are the indexes of the runs before which a change may occur. None allows any index. ``exact`` uses the exact
+    p-value instead of a bound.
+    """
     values = [float(one) for one in failed]
     joined = _exactly if sharp else _shared
     return _changes(
@@ -86,7 +102,7 @@ def changes_of_failures(
 
 
 def sure_scores(spans: Sequence[Span]) -> list[float]:
-    """For each time, the number of others that are surely shorter, minus those that are surely longer.
+    """Score each time interval by the number of others that are certainly shorter, minus those certainly longer.
 
     Source: E. A. Gehan, *Biometrika* 52 (1965) 203-223.
     """
@@ -102,12 +118,12 @@ def sure_scores(spans: Sequence[Span]) -> list[float]:
 
 
 def _open_above(open_ones: Sequence[int], end: int) -> int:
-    """How many times without an upper bound are surely longer than one that ended at ``end``."""
+    """Count the times without an upper bound that are certainly longer than a time that ended at ``end``."""
     return len(open_ones) - bisect_left(open_ones, end)
 
 
 def chance_of_slower(old: Sequence[Span], new: Sequence[Span]) -> float:
-    """A bound of the chance that the new times are so much longer though nothing changed; 1 if they are not longer."""
+    """Return an upper bound on the p-value for the new times being longer than the old, or 1 if they are not."""
     if not old or not new:
         return 1.0
     scores = sure_scores((*old, *new))
@@ -116,20 +132,23 @@ def chance_of_slower(old: Sequence[Span], new: Sequence[Span]) -> float:
 
 
 def _chance_of_failures(failed: Sequence[float], place: int, distance: float) -> float:
-    """Fisher's exact test, in the direction that was seen."""
+    """Compare the failures before and after a position with Fisher's exact test, in the observed direction."""
     sides = (round(sum(failed[:place])), place), (round(sum(failed[place:])), len(failed) - place)
     old, new = sides if distance > 0 else sides[::-1]
     return fisher(old_failures=old[0], old_runs=old[1], new_failures=new[0], new_runs=new[1])
 
 
 def _shared(scores: Sequence[float], places: int, p: float) -> float:
-    """A bound for any of the places and both directions."""
+    """Correct a p-value for the number of positions tested, and for testing both directions."""
     del scores
     return min(1.0, 2 * max(1, places) * p)
 
 
 def _exactly(scores: Sequence[float], places: int, p: float) -> float:
-    """The exact chance for failures. It allows a change between any two runs, because a failure may end a night early."""
+    """Correct a failure-rate p-value exactly for all positions, or by Bonferroni if the series is too long.
+
+    It allows a change between any two runs, because a failure may end a nightly run early.
+    """
     usual = _shared(scores, places, p)
     exact = chance_anywhere(len(scores), round(sum(scores)), p, side=LEAST_SIDE) if p < 1 else None
     return usual if exact is None else max(exact, p)
@@ -144,6 +163,7 @@ def _changes(
     level: float,
     joined: _Joined = _shared,
 ) -> tuple[ChangePoint, ...]:
+    """Split a series of ``count`` runs at its significant changes, refine their positions, and describe each."""
     allowed = range(1, count) if places is None else sorted({place for place in places if 0 < place < count})
     cuts = [0, *_split(0, count, scoring, chance, allowed, level, joined), count]
     for index in range(1, len(cuts) - 1):
@@ -158,7 +178,10 @@ def _changes(
 def _split(
     start: int, end: int, scoring: Scoring, chance: _Chance, allowed: Sequence[int], level: float, joined: _Joined
 ) -> list[int]:
-    """The changes between two places, in order: a step after which everything differs, else a spell that came and went."""
+    """Return the positions of the significant changes between ``start`` and ``end``, in order.
+
+    A permanent step is tried first, and then a temporary episode.
+    """
     here = [place - start for place in _between(allowed, start, end)]
     if not here:
         return []
@@ -174,11 +197,12 @@ def _split(
 
 
 def _placed(scoring: Scoring, allowed: Sequence[int], *, start: int, end: int) -> int:
-    """Place a change again between its neighbours, which were not known when it was found."""
+    """Return the best position for a change between its neighbours, which were unknown when it was found."""
     scores = scoring(start, end)
     sums = (0.0, *accumulate(scores))
 
     def apart(place: int) -> float:
+        """Measure how strongly the scores before and after a position differ."""
         inside = place - start
         return _distance(sums, inside) ** 2 / (inside * (len(scores) - inside))
 
@@ -186,21 +210,26 @@ def _placed(scoring: Scoring, allowed: Sequence[int], *, start: int, end: int) -
 
 
 def _between(allowed: Sequence[int], start: int, end: int) -> Sequence[int]:
+    """Return the allowed positions that leave enough runs on both sides between ``start`` and ``end``."""
     return allowed[bisect_left(allowed, start + LEAST_SIDE) : bisect_right(allowed, end - LEAST_SIDE)]
 
 
 def _steps(places: Sequence[int]) -> list[_Stretch]:
+    """Return one candidate segment for each position, from that position to the end of the series."""
     return [(place, sys.maxsize) for place in places]
 
 
 def _spells(places: Sequence[int]) -> list[_Stretch]:
-    """All spells with enough runs; if there are very many places, only some of them."""
+    """Return the candidate segments between pairs of positions that contain enough runs.
+
+    If there are very many positions, only a sample of them is used.
+    """
     some = places[:: 1 + len(places) // _ENDS]
     return [(one, other) for one, other in combinations(some, 2) if other - one >= LEAST_SIDE]
 
 
 def _surest(scores: Sequence[float], chance: _Chance, cuts: Sequence[_Stretch]) -> tuple[_Stretch, float]:
-    """The cut whose runs differ most from the rest, and the chance of that."""
+    """Return the segment whose runs differ most significantly from the rest, and its p-value."""
     sums = (0.0, *accumulate(scores))
     count, total = len(scores), sums[-1]
     if not cuts or _spread(scores, total) == 0:
@@ -221,23 +250,28 @@ def _surest(scores: Sequence[float], chance: _Chance, cuts: Sequence[_Stretch]) 
 
 
 def _spread(scores: Sequence[float], total: float) -> float:
+    """Return the sum of the squared deviations of the scores from their mean. ``total`` is their sum."""
     middle = total / len(scores)
     return sum((one - middle) ** 2 for one in scores)
 
 
 def _distance(sums: Sequence[float], place: int) -> float:
-    """How far the runs from a place on are above their share of the scores."""
+    """Return how far the sum of the scores from a position onwards exceeds its expected value.
+
+    ``sums`` holds the cumulative sums of the scores, starting with 0.
+    """
     count = len(sums) - 1
     return sums[-1] - sums[place] - sums[-1] * (count - place) / count
 
 
 def chance_of_sum(scores: Sequence[float], place: int, distance: float) -> float:
-    """An upper bound of the chance that as many runs, drawn from all of them, have a sum at least so far from their share.
+    """Bound the probability that the scores from ``position`` onwards deviate this far from their expected sum.
 
-    With t and s free, the chance of m of n that sum to u or more is at most exp(-t u - s m) times the product of
-    (1 + exp(t a + s)) over all scores a, divided by the number of ways to draw m of n: the sum over all draws is a coefficient
-    of that product. The best t and s are found by Newton's method; whichever they are, the bound holds. For a side that is
-    wholly above the other it becomes the exact 1 / (n over m).
+    The null hypothesis is that these scores are a random draw from all scores. For any t and s, the probability that m of n
+    scores sum to u or more is at most exp(-t u - s m) times the product of (1 + exp(t a + s)) over all scores a, divided by the
+    number of ways to draw m of n. This holds because the sum over all draws is a coefficient of that product. Newton's method
+    finds the best t and s, but the bound is valid for any values. If one side lies entirely above the other, the bound equals
+    the exact value, 1 / (n choose m).
     """
     count = len(scores)
     drawn = count - place
@@ -252,7 +286,10 @@ def chance_of_sum(scores: Sequence[float], place: int, distance: float) -> float
 
 
 def _least(values: _Values, wanted: float, *, drawn: int, rest: int) -> float:
-    """The least of sum(log(1 + exp(t a + s))) - t u - s m that is found: it is convex in t and s."""
+    """Minimize sum(log(1 + exp(t a + s))) - t u - s m, which is convex in t and s, by Newton's method.
+
+    ``values`` holds the scores a, ``target`` is u and ``drawn`` is m. Return the lowest value found.
+    """
     t, s = 0.0, log(drawn / rest)
     best = _height(values, wanted, drawn, t, s)
     for _ in range(_TURNS):
@@ -273,6 +310,7 @@ def _least(values: _Values, wanted: float, *, drawn: int, rest: int) -> float:
 
 
 def _height(values: _Values, wanted: float, drawn: int, t: float, s: float) -> float:
+    """Evaluate the logarithm of the tail bound, sum(log(1 + exp(t a + s))) - t u - s m. It is infinite if t < 0."""
     if t < 0:
         return inf
     places = [(t * one + s, often) for one, often in values]
@@ -282,6 +320,7 @@ def _height(values: _Values, wanted: float, drawn: int, t: float, s: float) -> f
 
 
 def _newton(values: _Values, wanted: float, drawn: int, t: float, s: float) -> tuple[float, float]:
+    """Return the Newton step in t and s towards the minimum of the logarithmic tail bound."""
     down_t, down_s, tt, ts, ss = wanted, float(drawn), 0.0, 0.0, 0.0
     for one, often in values:
         place = t * one + s
@@ -299,14 +338,14 @@ def _newton(values: _Values, wanted: float, drawn: int, t: float, s: float) -> t
 
 
 def _change(scores: Sequence[float], chance: _Chance, start: int, at: int, allowed: Sequence[int]) -> ChangePoint:
-    """The change at a place, with the range of places that fit the scores nearly as well."""
+    """Build the change point at a position, with its p-value and the range of positions that fit almost as well."""
     count = len(scores)
     sums = (0.0, *accumulate(scores))
     spread = _spread(scores, sums[-1])
     here = _between(allowed, start, start + count)
 
     def left(place: int) -> float:
-        """The squares that remain with a mean of its own on each side."""
+        """Return the residual sum of squares when each side of the position has its own mean."""
         inside = place - start
         return spread - _distance(sums, inside) ** 2 * count / (inside * (count - inside))
 

@@ -1,8 +1,8 @@
-"""The exact chance that failures cluster somewhere in a series though nothing changed. Pure.
+"""The exact probability that failures cluster somewhere in a series of runs although nothing changed.
 
-Most series have some place that looks bad. Multiplying the chance at the worst place by the number of places is a safe bound,
-but a coarse one: with few failures, hardly any place can look that bad. Here each order of the runs counts once, no matter how
-many of its places look bad.
+Most series have some position that looks bad. Multiplying the smallest p-value by the number of positions is a safe but coarse
+bound: with few failures, hardly any position can look that bad. Here each ordering of the runs counts once, however many of its
+positions look bad.
 """
 
 from __future__ import annotations
@@ -11,14 +11,15 @@ from math import exp, lgamma
 from typing import Final
 
 MAX_SERIES: Final = 40_000
-"""Maximum size of a series, as runs times failures. A longer one does not need the exact chance."""
+"""The maximum size of a series, as runs times failures. A larger series does not need the exact p-value."""
 _ROUNDED: Final = 1 + 1e-9
 
 
 def chance_anywhere(runs: int, failures: int, p: float, *, side: int) -> float | None:
-    """The share of all orders of the runs in which Fisher's test, in either direction, gives ``p`` or less at some place.
+    """Return the share of run orderings in which Fisher's test gives ``p`` or less at some position.
 
-    ``side``: the minimum number of runs on each side of a place. None if the series is too long.
+    Both directions count. ``min_side`` is the minimum number of runs on each side of a position. Return None if the series is
+    too long.
     """
     if runs * failures > MAX_SERIES:
         return None
@@ -41,7 +42,10 @@ def chance_anywhere(runs: int, failures: int, p: float, *, side: int) -> float |
 
 
 def _edges(runs: int, failures: int, place: int, p: float) -> tuple[int, int]:
-    """Bounds for the failures before a place: at most the first number, or at least the second, has a chance up to ``p``."""
+    """Return the lower and upper critical values for the number of failures before a position.
+
+    A count up to the first value, or from the second value upwards, has a tail probability of at most ``p``.
+    """
     least, most = max(0, failures - (runs - place)), min(failures, place)
     few, tail = least - 1, 0.0
     while few < most and (tail := tail + _share(runs, failures, place, few + 1)) <= p:
@@ -53,10 +57,11 @@ def _edges(runs: int, failures: int, place: int, p: float) -> tuple[int, int]:
 
 
 def _share(runs: int, failures: int, place: int, failed: int) -> float:
-    """The hypergeometric distribution."""
+    """Return the probability that exactly ``failed`` of the failures fall into the first ``position`` runs."""
     ways = _ways(failures, failed) + _ways(runs - failures, place - failed) - _ways(runs, place)
     return exp(ways)
 
 
 def _ways(of: int, some: int) -> float:
+    """Return the natural logarithm of n choose k."""
     return lgamma(of + 1) - lgamma(some + 1) - lgamma(of - some + 1)

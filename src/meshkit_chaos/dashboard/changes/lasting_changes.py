@@ -1,7 +1,7 @@
-"""Lasting changes of a scenario in words: what changed, since when, and which builds are suspected. Pure.
+"""Finds and describes the lasting changes of a scenario: what changed, when, and which builds are suspects.
 
-Takes the runs of a scenario, oldest first, and finds changes of each objective's times and of how often it fails. A run that
-never converged counts as a failure, but has no time. Runs that people set aside, and those without evidence, do not count.
+The input is the scenario's runs, oldest first. Changes are detected in the times of each objective and in the failure rate. A
+run that never converged counts as a failure, but has no time. Runs that were marked invalid or have no evidence are ignored.
 """
 
 from __future__ import annotations
@@ -31,29 +31,31 @@ from meshkit_chaos.history.striking import CHOSEN, window_of
 from meshkit_chaos.judge.phrases import counted, listed, say, say_share
 
 _BAD: Final = 0.25
-"""Share of all moments at which the example failure happens."""
+"""The share of injection offsets at which the example failure occurs."""
 _ENOUGH: Final = 0.95
 
 _NEWS: Final = 0.05
-"""Changes of the median below this share are not shown."""
+"""The smallest relative change of the median that is shown."""
 _CREEP: Final = 3
-"""Number of changes in one direction that are shown as one slow drift."""
+"""The number of changes in the same direction from which they are shown as one gradual drift."""
 
 
 class RunOfResult(NamedTuple):
-    """A run and the result that it belongs to."""
+    """A run together with the scenario result that it belongs to."""
 
     result: PastScenario
     run: PastRun
 
 
 class LastingChange(Struct, frozen=True, kw_only=True):
-    """A change on a branch, or a slow drift. ``objective``: whose times changed; empty if it is how often runs fail.
+    """A lasting change or gradual drift in a scenario's times or failure rate on one branch.
 
-    ``marks``: the first run after each step, with a label; ``since``: the day of the first one. ``last``, ``first``: the builds
-    just before and just after; ``builds``: the suspected ones, in order; ``compare``: a page that compares the commits.
-    ``besides``: what else changed at that time, in words; then no build is suspected. ``between``: the invocations of
-    ``last`` and ``first``.
+    ``objective`` names the objective whose times changed, and is empty for a change in the failure rate. ``marks`` holds the
+    first run after each step, with a label, and ``since`` is the day of the first step.
+
+    ``last`` and ``first`` describe the builds just before and just after the change, and ``between`` holds their invocations.
+    ``builds`` lists the suspects in order, and ``compare`` links to a comparison of the commits. ``besides`` describes what
+    else changed at the same time, in which case no build is a suspect.
     """
 
     objective: str
@@ -72,11 +74,15 @@ class LastingChange(Struct, frozen=True, kw_only=True):
 
     @property
     def kind(self) -> Literal["time", "failures"]:
+        """Whether the change is in a recovery time or in the failure rate."""
         return "time" if self.objective else "failures"
 
 
 class LastingChanges(Struct, frozen=True, kw_only=True):
-    """All changes of a scenario, newest first. ``quiet``: the text if there is none; ``unseen``: what may be missed then."""
+    """All lasting changes of a scenario, newest first.
+
+    ``quiet`` is the text to show if there are none, and ``unseen`` describes the failures that may have gone undetected.
+    """
 
     shifts: tuple[LastingChange, ...]
     quiet: str
@@ -84,15 +90,17 @@ class LastingChanges(Struct, frozen=True, kw_only=True):
 
 
 def runs_in_order(results: Sequence[PastScenario]) -> tuple[RunOfResult, ...]:
-    """The runs of results (newest first), oldest first."""
+    """Return the runs of the results, oldest first. ``results`` must be sorted newest first."""
     return tuple(RunOfResult(result, run) for result in reversed(results) for run in result.runs)
 
 
 def lasting_changes(runs: Sequence[RunOfResult], *, compare: str = "") -> LastingChanges:
-    """Find the changes. ``compare``: a URL with ``{last}`` and ``{first}`` for two commits; empty: no link.
+    """Find the lasting changes in a scenario's recovery times and failure rate.
 
-    Each branch is a series of its own, since mixed runs could look like a change or hide one. So are runs whose faults strike
-    in another time window: they may hit moments that were never tried before.
+    ``compare`` is a URL template with ``{last}`` and ``{first}`` for two commits, or empty for no link.
+
+    Each branch is a separate series, because mixing runs could imitate or hide a change. Runs with another injection window are
+    also a separate series, because they may hit offsets that were never tried before.
     """
     judged = [one for one in runs if one.run.verdict in ("pass", "fail") and not one.run.invalidated]
     held: dict[tuple[str, int], list[RunOfResult]] = {}
@@ -116,12 +124,16 @@ def lasting_changes(runs: Sequence[RunOfResult], *, compare: str = "") -> Lastin
 
 
 def _leading(series: Sequence[tuple[str, list[RunOfResult]]]) -> tuple[str, list[RunOfResult]]:
-    """The series that the page mentions if nothing changed: of the branch with the most runs, in its newest time window."""
+    """Return the series of runs that the page mentions if nothing changed.
+
+    This is the series of the branch with the most runs, in its newest injection window.
+    """
     runs = Counter[str]()
     for branch, ones in series:
         runs[branch] += len(ones)
 
     def weight(one: tuple[str, list[RunOfResult]]) -> tuple[int, bool, int]:
+        """Return a sort key that prefers the branch with the most runs, then unforced offsets, then newer runs."""
         newest = one[1][-1]
         return runs[one[0]], window_of(newest.run) != CHOSEN, newest.result.at
 
@@ -129,12 +141,12 @@ def _leading(series: Sequence[tuple[str, list[RunOfResult]]]) -> tuple[str, list
 
 
 def _timed_objectives(ones: Sequence[RunOfResult]) -> tuple[str, ...]:
-    """The names of objectives with at least one time."""
+    """Return the names of the objectives that have at least one measured time."""
     return tuple(dict.fromkeys(objective.name for one in ones for objective in one.run.objectives if objective.lo is not None))
 
 
 def _quiet(branch: str, series: Sequence[RunOfResult], level: float) -> str:
-    """The text for a series without a change."""
+    """Describe a series without a detected change, noting if it has too few runs to detect one."""
     over = f" with an injection window of {say(window)}" if series and (window := window_of(series[0].run)) > 0 else ""
     runs = f"{counted(len(series), 'run')}{f' on {branch}' if branch else ''}"
     places = max(1, len(series) - 2 * LEAST_SIDE + 1)
@@ -144,6 +156,7 @@ def _quiet(branch: str, series: Sequence[RunOfResult], level: float) -> str:
 
 
 def _of_times(series: Sequence[RunOfResult], name: str, *, branch: str, level: float, compare: str) -> Iterator[LastingChange]:
+    """Yield the lasting changes in the times of the objective ``name``, merging repeated steps into one drift."""
     timed = [
         (one, Span(objective.lo, objective.hi))
         for one in series
@@ -173,10 +186,9 @@ def _of_times(series: Sequence[RunOfResult], name: str, *, branch: str, level: f
 
 
 def _of_failures(series: Sequence[RunOfResult], *, branch: str, level: float, compare: str) -> Iterator[LastingChange]:
+    """Yield the lasting changes in the failure rate of a series of runs."""
     failed = [one.run.verdict == "fail" for one in series]
-    sharp = any(
-        window_of(one.run) > 0 for one in series
-    )  # runs that struck over a window: what is said of others stays as it was
+    sharp = any(window_of(one.run) > 0 for one in series)  # the exact test applies only to runs with an injection window
     for change in changes_of_failures(failed, places=_places(series), level=level, sharp=sharp):
         before, after = failed[change.start : change.at], failed[change.at : change.end]
         said = f"has failed {_share(after)} since {day(series[change.at].result.at)}, previously {_share(before)}{_on(branch)}"
@@ -185,25 +197,31 @@ def _of_failures(series: Sequence[RunOfResult], *, branch: str, level: float, co
 
 
 def _on(branch: str) -> str:
-    """The end of a sentence; empty if there is only one branch."""
+    """Return the sentence ending ", on BRANCH", or an empty string if ``branch`` is empty."""
     return f", on {branch}" if branch else ""
 
 
 def _places(ones: Sequence[RunOfResult]) -> list[int]:
-    """Where a change may be. Runs of one invocation have the same build, so there is none between them."""
+    """Return the indexes at which a new invocation starts, which are the only positions where a change may occur.
+
+    The runs of one invocation test the same build.
+    """
     return [index for index in range(1, len(ones)) if ones[index].result.invocation != ones[index - 1].result.invocation]
 
 
 def _is_news(before: Sequence[Span], after: Sequence[Span]) -> bool:
+    """Return whether the median time changed enough to be shown."""
     old, new = _middle(before), _middle(after)
     return abs(new - old) >= _NEWS * old
 
 
 def _middle(spans: Sequence[Span]) -> float:
+    """Return the midpoint between the lower and the upper bound of the median time."""
     return (median(spans, upper=False) + median(spans, upper=True)) / 2
 
 
 def _share(failed: Sequence[bool]) -> str:
+    """Format the number of failed runs as "3 in 10"."""
     return f"{sum(failed)} in {len(failed)}"
 
 
@@ -216,6 +234,7 @@ def _shift(
     marks: tuple[tuple[str, str], ...],
     compare: str,
 ) -> LastingChange:
+    """Build a lasting change, with its suspect builds, from one change point or from the steps of a drift."""
     first, last = several[0], several[-1]
     after = ones[last.latest].result
     before = ones[first.earliest - 1].result
@@ -241,21 +260,23 @@ def _shift(
 
 
 def _build(one: RunOfResult) -> str:
+    """Return the name of the build that a run tested, or a description by date if it has no name."""
     return build_name(one.result.subject) or f"the build of {day(one.result.at)}"
 
 
 def _place(result: PastScenario) -> str:
+    """Format the start time of a result, followed by its build name if it has one."""
     name = build_name(result.subject)
     return f"{minute(result.at)}" + (f" ({name})" if name else "")
 
 
 def no_build_suspected(changed: Sequence[str]) -> str:
-    """The sentence if something else than the build changed."""
+    """Return a sentence that lists what changed besides the build, and states that no build is a suspect."""
     return f"no suspect build: {listed(changed)} changed at the same time"
 
 
 def suspected_builds(shift: LastingChange) -> str:
-    """A sentence that names the suspected builds; a slow drift has none."""
+    """Return a sentence that names the suspect builds of a change. A gradual drift has none."""
     if shift.besides:
         return no_build_suspected(shift.besides)
     if not shift.builds:
@@ -266,7 +287,10 @@ def suspected_builds(shift: LastingChange) -> str:
 
 
 def missed_moments(runs: Iterable[tuple[str, PastRun]]) -> str:
-    """A sentence about failures that few strikes can meet; empty if nights strike often enough. ``runs``: with invocations."""
+    """Return a warning that the runs try too few injection offsets to catch timing-dependent failures.
+
+    ``runs`` holds pairs of an invocation id and a run. The result is empty if nightly runs inject often enough.
+    """
     struck = [(invocation, run) for invocation, run in runs if run.faults]
     if not struck:
         return ""

@@ -1,1 +1,1 @@
-"""The page that sets two invocations, releases or runs beside each other."""
+"""The dashboard page that compares two invocations, releases or runs side by side."""

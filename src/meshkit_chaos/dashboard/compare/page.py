@@ -1,7 +1,7 @@
-"""The page that compares two invocations, two releases, or two runs with their drawings.
+"""The Compare page, which compares two invocations, two releases, or two runs with their charts.
 
-``?before=`` and ``?after=`` name an invocation, ``release:NAME`` or ``run:ID``. Without them the page compares the newest build
-with the one before it and with the last good one, and the newest release with the one before it and with the best one.
+``?before=`` and ``?after=`` name an invocation, ``release:NAME`` or ``run:ID``. Without them, the page compares the newest
+build with the previous and the last passing build, and the newest release with the previous and the best release.
 """
 
 from __future__ import annotations
@@ -31,19 +31,22 @@ from meshkit_chaos.history.model import InvocationResults, PastInvocation
 RELEASE: Final = "release:"
 RUN: Final = "run:"
 _LOOKED_AT: Final = 365
-"""Newest invocations that are searched for releases."""
+"""The number of newest invocations that are searched for releases."""
 _CELLS: Final = 2000
-"""Results that are read for all releases together, about."""
+"""The approximate number of results to read across all releases."""
 _LEAST, _MOST = 5, 60
 
 
 def compare_text(sources: Sources, here: str, parameters: Mapping[str, str]) -> str:
-    """The comparison that was asked for, else the usual ones. The page says so if something does not exist."""
+    """Render the Compare page as HTML, with the requested comparison or else the default comparisons.
+
+    If a requested item does not exist, the page reports that.
+    """
     held = sources.reader.newest(RECENT_INVOCATIONS)
     known = _releases(sources)
     before, after = parameters.get("before", ""), parameters.get("after", "")
     shown = _asked(sources, here, before, after, known) if before and after else _usual(sources, here, held, known)
-    if not (before and after) and held:  # the form offers first what is shown
+    if not (before and after) and held:  # preselect what is shown
         other = _before(held, _line(held)) or held[-1]
         before, after = other.invocation, held[0].invocation
     named = tuple(
@@ -66,7 +69,7 @@ def compare_text(sources: Sources, here: str, parameters: Mapping[str, str]) -> 
 
 
 def _usual(sources: Sources, here: str, held: Sequence[PastInvocation], known: Sequence[Release]) -> tuple[SideBySide, ...]:
-    """The comparisons without a question. Only builds of the newest one's branch are compared."""
+    """Build the comparisons shown when none is requested. Only builds on the newest build's branch are compared."""
     newest, line = held[0] if held else None, _line(held)
     other = _before(held, line)
     first = invocations_compared("The newest build and the previous build", *_pair(sources, other, newest), here=here)
@@ -74,18 +77,19 @@ def _usual(sources: Sources, here: str, held: Sequence[PastInvocation], known: S
 
 
 def _line(held: Sequence[PastInvocation]) -> list[PastInvocation]:
-    """Invocations on the branch of the newest one."""
+    """Return the invocations that are on the same branch as the newest one, which comes first."""
     return [one for one in held if one.subject.get("branch") == held[0].subject.get("branch")]
 
 
 def _before(held: Sequence[PastInvocation], line: Sequence[PastInvocation]) -> PastInvocation | None:
-    """The newest earlier invocation of another build."""
+    """Return the newest earlier invocation on the branch that tested a different build than the newest one."""
     return next((one for one in line if one.at < held[0].at and one.subject != held[0].subject), None)
 
 
 def _pair(
     sources: Sources, before: PastInvocation | None, after: PastInvocation | None
 ) -> tuple[InvocationResults | None, InvocationResults | None]:
+    """Load the results of two invocations. An invocation that is missing gives None."""
     old, new = (sources.reader.invocation(one.invocation) if one is not None else None for one in (before, after))
     return old, new
 
@@ -93,7 +97,10 @@ def _pair(
 def _since_it_was_good(
     sources: Sources, here: str, held: Sequence[PastInvocation], *, shown: PastInvocation | None
 ) -> tuple[SideBySide, ...]:
-    """The newest night and the last one that passed, unless it passed itself or that comparison is ``shown`` already."""
+    """Compare the newest nightly run with the last one that passed.
+
+    The comparison is only a note if the newest run passed, none passed, or the last pass is the invocation already ``shown``.
+    """
     title = "The newest nightly run and the last one that passed"
     if not held:
         return ()
@@ -114,6 +121,7 @@ def _since_it_was_good(
 
 
 def _newest_releases(sources: Sources, here: str, known: Sequence[Release]) -> tuple[SideBySide, ...]:
+    """Compare the newest release with the previous release, and with the best earlier release if that differs."""
     title = "The newest release and the previous release"
     if len(known) < 2:
         return (SideBySide(title=title, sentence="there are fewer than two releases to compare"),)
@@ -127,6 +135,7 @@ def _newest_releases(sources: Sources, here: str, known: Sequence[Release]) -> t
 
 
 def _asked(sources: Sources, here: str, before: str, after: str, known: Sequence[Release]) -> tuple[SideBySide, ...]:
+    """Compare the two releases, runs or invocations that ``before`` and ``after`` name."""
     if before.startswith(RELEASE) and after.startswith(RELEASE):
         found = [next((one for one in known if RELEASE + one.name == name), None) for name in (before, after)]
         old, new = found
@@ -140,6 +149,7 @@ def _asked(sources: Sources, here: str, before: str, after: str, known: Sequence
 
 
 def _two_runs(sources: Sources, here: str, before: str, after: str) -> SideBySide:
+    """Compare two runs, including their charts, or return a note if either does not exist."""
     first, second = _single(sources, before), _single(sources, after)
     if first is None or second is None:
         return SideBySide(title="Two runs", sentence="at least one of them was not found")
@@ -147,6 +157,7 @@ def _two_runs(sources: Sources, here: str, before: str, after: str) -> SideBySid
 
 
 def _single(sources: Sources, run: str) -> ResultOfRun | None:
+    """Return the run with this id together with its scenario result, or None if it does not exist."""
     invocation = sources.reader.invocation_of_run(run)
     found = sources.reader.invocation(invocation) if invocation is not None else None
     results = found[1] if found is not None else ()
@@ -154,6 +165,7 @@ def _single(sources: Sources, run: str) -> ResultOfRun | None:
 
 
 def _drawing(sources: Sources, here: str, single: ResultOfRun) -> RunDrawing:
+    """Open the evidence of a run and build its chart for the comparison."""
     result, run = single
     with sources.opened(result.invocation) as (results, missing):
         page = run_page(result, run, results, here=here, missing=missing)
@@ -167,12 +179,13 @@ def _drawing(sources: Sources, here: str, single: ResultOfRun) -> RunDrawing:
 
 
 def _releases(sources: Sources) -> tuple[Release, ...]:
+    """Load the recent invocations and group them into releases."""
     held = sources.reader.newest(_LOOKED_AT)
     return releases(held, key=sources.release_key(held))
 
 
 def _of(sources: Sources, several: Sequence[Release]) -> list[ReleaseResults]:
-    """The newest results of each release. The fewer scenarios there are, the more invocations are read."""
+    """Load the newest results of each release. The fewer scenarios there are, the more invocations are read."""
     each = max(_LEAST, min(_MOST, _CELLS // max(1, len(several) * len(sources.reader.known()))))
     names = [[one.invocation for one in release.invocations[:each]] for release in several]
     cells = sources.reader.cells([name for ones in names for name in ones])

@@ -1,7 +1,7 @@
-"""Compares two releases, scenario by scenario: how often each fails and how long it takes. Pure.
+"""Compares the failure rates and recovery times of two releases, scenario by scenario.
 
-Only differences that are statistically sure are shown: for times by the rank test of ``change_points``, for failures by
-Fisher's test. The error level is for all rows of a table together.
+Only statistically significant differences are shown. Times use the rank test of ``change_points``, and failures use Fisher's
+exact test. The significance level applies to all rows of a table together.
 """
 
 from __future__ import annotations
@@ -22,22 +22,24 @@ from meshkit_chaos.history.model import Cell
 from meshkit_chaos.judge.phrases import say_share
 
 ERROR_LEVEL: Final = 0.01
-"""Maximum chance that a table shows any difference between releases that are alike. Slow drift can make it larger."""
+"""The maximum probability that a table shows any difference between equal releases. Gradual drift can raise it."""
 _DIRECTIONS: Final = 2
 _KINDS: Final = 2
 
 
 class ReleaseResults(Struct, frozen=True, kw_only=True):
-    """A release with the results of its newest invocations (``cells``), in no order."""
+    """A release with the results of its newest invocations (``cells``), in no particular order."""
 
     release: Release
     cells: tuple[Cell, ...]
 
     @property
     def decided(self) -> tuple[Cell, ...]:
+        """The valid results that passed or failed."""
         return tuple(one for one in self.cells if one.counts and one.verdict in ("pass", "fail"))
 
     def by_scenario(self) -> dict[str, tuple[Cell, ...]]:
+        """Group the valid results that passed or failed by scenario."""
         found: dict[str, list[Cell]] = {}
         for one in self.decided:
             found.setdefault(one.scenario, []).append(one)
@@ -45,7 +47,10 @@ class ReleaseResults(Struct, frozen=True, kw_only=True):
 
 
 def best_of(several: Sequence[ReleaseResults]) -> ReleaseResults | None:
-    """The release with the lowest failure rate, of equal ones the newest. ``several``: newest first."""
+    """Return the release with the lowest failure rate, preferring the newest.
+
+    ``candidates`` is sorted newest first.
+    """
     tried = [one for one in several if one.decided]
     return min(tried, key=lambda one: _failed(one.decided) / len(one.decided), default=None)
 
@@ -53,10 +58,10 @@ def best_of(several: Sequence[ReleaseResults]) -> ReleaseResults | None:
 def releases_compared(
     title: str, before: ReleaseResults, after: ReleaseResults, *, here: str, chosen_of: int = 1
 ) -> SideBySide:
-    """One row for every scenario with a result in either release; those that differ come first.
+    """Compare two releases, with one row for each scenario that has a result in either. Differences come first.
 
-    ``chosen_of``: the number of releases that ``before`` was chosen from as the best one. The best of several may just have
-    been lucky, so the test is stricter.
+    ``pool_size`` is the number of releases from which ``before`` was chosen as the best. The best of several may have been
+    lucky, so the test is stricter.
     """
     old, new = before.by_scenario(), after.by_scenario()
     names = sorted({*old, *new})
@@ -75,14 +80,17 @@ def releases_compared(
 
 
 def _name(one: ReleaseResults) -> str:
+    """Format the name of a release with its number of results that passed or failed."""
     return f"{one.release.name}, {len(one.decided)} results"
 
 
 def _href(one: ReleaseResults, *, here: str) -> str:
+    """Return a relative link to the newest invocation of a release."""
     return paths.relative(paths.invocation(one.release.invocations[0].invocation), here=here)
 
 
 def _row(name: str, old: Sequence[Cell], new: Sequence[Cell], *, level: float, here: str) -> CompareRow:
+    """Build the table row that compares one scenario's failure rate and times in two releases."""
     objective = _timed_objective((*old, *new))
     before, after = _spans(old, objective), _spans(new, objective)
     first, second = _alike(old, new)
@@ -101,27 +109,33 @@ def _row(name: str, old: Sequence[Cell], new: Sequence[Cell], *, level: float, h
 
 
 def _alike(old: Sequence[Cell], new: Sequence[Cell]) -> tuple[list[Cell], list[Cell]]:
-    """Results with the same window for strikes as the newest one: at other moments the same build may behave differently."""
+    """Keep only the old and new results that have the same injection window as the newest new result.
+
+    The same build may behave differently at other injection offsets.
+    """
     window = max(((cell.at, cell.window) for cell in new), default=(0, 0))[1]
     first, second = ([cell for cell in cells if cell.window == window] for cells in (old, new))
     return first, second
 
 
 def _nothing(alike: Sequence[Cell]) -> str:
+    """Return the text for a row without a difference, which depends on whether any results were comparable."""
     return "no significant difference" if alike else "not compared, because the injection offsets differ"
 
 
 def _timed_objective(cells: Iterable[Cell]) -> str:
-    """The objective that most results have a time of. Times of different objectives are not compared."""
+    """Return the objective for which the most results have a time. Times of different objectives are not compared."""
     often = Counter(one.slowest for one in cells if one.lo is not None)
     return min(often, key=lambda name: (-often[name], name), default="")
 
 
 def _spans(cells: Iterable[Cell], objective: str) -> tuple[Span, ...]:
+    """Return the measured time intervals of the results whose slowest objective is ``objective``."""
     return tuple(Span(one.lo, one.hi) for one in cells if one.lo is not None and one.slowest == objective)
 
 
 def _side(cells: Sequence[Cell], spans: Sequence[Span]) -> SideView | None:
+    """Summarize one release's results as a median time and a failure rate, or return None if there are none."""
     if not cells:
         return None
     return SideView(verdict=None, took=_usual(spans), more=failure_rate(_failed(cells), len(cells)))
@@ -138,6 +152,7 @@ def _failed(cells: Iterable[Cell]) -> int:
 
 
 def _failures(old: Sequence[Cell], new: Sequence[Cell], *, level: float) -> str:
+    """Describe a significant difference in the failure rate, or return an empty string if there is none."""
     if not old or not new:
         return ""
     worse = fisher(old_failures=_failed(old), old_runs=len(old), new_failures=_failed(new), new_runs=len(new))
@@ -146,6 +161,7 @@ def _failures(old: Sequence[Cell], new: Sequence[Cell], *, level: float) -> str:
 
 
 def _times(old: Sequence[Span], new: Sequence[Span], *, level: float) -> str:
+    """Describe a significant difference in the times, or return an empty string if there is none."""
     slower = chance_of_slower(old, new) <= level
     if not slower and chance_of_slower(new, old) > level:
         return ""

@@ -1,4 +1,4 @@
-"""Compares two invocations or two runs, objective by objective. Pure."""
+"""Builds the tables that compare two invocations or two runs, objective by objective."""
 
 from __future__ import annotations
 
@@ -19,15 +19,16 @@ from meshkit_chaos.report.view import RunView
 ResultOfRun = tuple[PastScenario, PastRun]
 
 ROWS_BYTES: Final = 225_000
-"""Maximum size of all rows of a page, which should stay below 300 kB."""
+"""The maximum size of all rows on a page, so that the page stays below 300 kB."""
 _ROW_BYTES: Final = 590
-"""Approximate size of a row without the names in it."""
+"""The approximate size of a row, excluding the names in it."""
 
 
 class SideView(Struct, frozen=True, kw_only=True):
-    """One side of a row. ``verdict`` None: it stands for several results, and ``more`` has their failure rate.
+    """The "before" or "after" side of a comparison row: a verdict, a time and a note.
 
-    Otherwise ``more`` is a note on the verdict, such as that it does not count.
+    If ``verdict`` is None, the side summarizes several results and ``more`` holds their failure rate. Otherwise ``more`` is a
+    note on the verdict, for example that it does not count.
     """
 
     verdict: VerdictName | None
@@ -36,7 +37,7 @@ class SideView(Struct, frozen=True, kw_only=True):
 
 
 class CompareRow(Struct, frozen=True, kw_only=True):
-    """``objective``: empty if the row is about the whole scenario."""
+    """A row that compares one objective before and after. ``objective`` is empty for a row about a whole scenario."""
 
     scenario: str
     href: str
@@ -48,6 +49,8 @@ class CompareRow(Struct, frozen=True, kw_only=True):
 
 
 class CompareChoice(Struct, frozen=True, kw_only=True):
+    """An option in the Compare form. ``before`` and ``after`` indicate in which list it is selected."""
+
     value: str
     text: str
     before: bool
@@ -55,7 +58,7 @@ class CompareChoice(Struct, frozen=True, kw_only=True):
 
 
 class RunDrawing(Struct, frozen=True, kw_only=True):
-    """One of two runs, with its drawing; if the evidence is not available, ``missing`` says why."""
+    """One of two compared runs, with its chart. If the evidence is unavailable, ``missing`` gives the reason."""
 
     name: str
     href: str
@@ -65,7 +68,10 @@ class RunDrawing(Struct, frozen=True, kw_only=True):
 
 
 class SideBySide(Struct, frozen=True, kw_only=True):
-    """A comparison of two things. ``alike``: the number of equal rows that are left out. ``drawings``: only of two runs."""
+    """A side-by-side comparison of two invocations, releases or runs.
+
+    ``alike`` is the number of unchanged rows that were omitted. ``drawings`` is set only when two runs are compared.
+    """
 
     title: str
     sentence: str
@@ -81,7 +87,7 @@ class SideBySide(Struct, frozen=True, kw_only=True):
 def invocations_compared(
     title: str, before: InvocationResults | None, after: InvocationResults | None, *, here: str
 ) -> SideBySide:
-    """Compare every scenario of two invocations. None: the invocation does not exist."""
+    """Compare every scenario of two invocations. None stands for an invocation that does not exist."""
     compared = compare(before[1], after[1]) if before is not None and after is not None else ()
     rows = tuple(_row(one, here=here) for one in compared)
     changed = sum(row.changed for row in rows)
@@ -97,7 +103,7 @@ def invocations_compared(
 
 
 def runs_compared(before: ResultOfRun, after: ResultOfRun, drawings: tuple[RunDrawing, ...], *, here: str) -> SideBySide:
-    """Compare two runs. Runs of different scenarios have no row in common."""
+    """Compare two runs objective by objective. Runs of different scenarios have no row in common."""
     compared = compare(*([structs.replace(result, runs=(run,), verdict=run.verdict)] for result, run in (before, after)))
     rows = tuple(_row(_of_run(one, before, after), here=here) for one in compared)
     changed = sum(row.changed for row in rows)
@@ -114,18 +120,19 @@ def runs_compared(before: ResultOfRun, after: ResultOfRun, drawings: tuple[RunDr
 
 
 def only_changed(compared: SideBySide) -> SideBySide:
-    """The comparison without equal rows. The page says how many there are."""
+    """Return the comparison without its unchanged rows, recording how many were dropped."""
     rows = tuple(row for row in compared.rows if row.changed)
     return structs.replace(compared, rows=rows, alike=len(compared.rows) - len(rows))
 
 
 def shortened(comparisons: Sequence[SideBySide]) -> tuple[SideBySide, ...]:
-    """The comparisons cut to what fits on one page, rows that differ first. The page says how many rows are shown."""
+    """Truncate the comparisons to fit on one page, keeping changed rows first and noting how many rows are shown."""
     room = ROWS_BYTES // max(1, len(comparisons))
     return tuple(_cut(one, room) for one in comparisons)
 
 
 def _cut(compared: SideBySide, room: int) -> SideBySide:
+    """Keep as many rows of a comparison as fit into ``max_bytes``, changed rows first."""
     rows = sorted(compared.rows, key=lambda row: not row.changed)
     weights = accumulate(_ROW_BYTES + 6 * len(row.scenario) + len(row.href) + 6 * len(row.objective) for row in rows)
     shown = sum(weight <= room for weight in weights)
@@ -137,7 +144,7 @@ def _cut(compared: SideBySide, room: int) -> SideBySide:
 
 
 def _of_run(one: ObjectiveDifference, before: ResultOfRun, after: ResultOfRun) -> ObjectiveDifference:
-    """A row with the verdicts of the two runs, instead of those of all runs of their results."""
+    """Return the difference with the verdicts of the two runs, instead of the verdicts of their whole results."""
     if not one.objective:
         return one
     sides = []
@@ -151,6 +158,7 @@ def _of_run(one: ObjectiveDifference, before: ResultOfRun, after: ResultOfRun) -
 
 
 def _row(one: ObjectiveDifference, *, here: str) -> CompareRow:
+    """Build the table row for the difference in one objective."""
     return CompareRow(
         scenario=one.scenario,
         href=paths.relative(paths.scenario(one.scenario), here=here),
@@ -163,23 +171,28 @@ def _row(one: ObjectiveDifference, *, here: str) -> CompareRow:
 
 
 def invocation_name(one: PastInvocation) -> str:
+    """Format an invocation as its start time and build name."""
     return f"{minute(one.at)} {build_name(one.subject)}".rstrip()
 
 
 def _name(whole: InvocationResults | None) -> str:
+    """Format the start time and build of an invocation, or return an empty string for None."""
     return "" if whole is None else invocation_name(whole[0])
 
 
 def _run_name(one: ResultOfRun) -> str:
+    """Format a run as its start time, build name and run number."""
     result, run = one
     return f"{minute(result.at)} {build_name(result.subject)}, run {run.number}"
 
 
 def _href(whole: InvocationResults | None, *, here: str) -> str:
+    """Return a relative link to the page of an invocation, or an empty string for None."""
     return "" if whole is None else paths.relative(paths.invocation(whole[0].invocation), here=here)
 
 
 def _side(side: Side | None) -> SideView | None:
+    """Convert one side of a difference into its displayed verdict, time and note."""
     if side is None:
         return None
     took = say_time(side.lo, side.hi) if side.lo is not None else ""
@@ -187,7 +200,7 @@ def _side(side: Side | None) -> SideView | None:
 
 
 def choices(held: Sequence[PastInvocation], *, before: str, after: str) -> tuple[CompareChoice, ...]:
-    """The invocations to choose from, with the selected ones."""
+    """Return the Compare form's options for the invocations, with ``before`` and ``after`` selected."""
     return tuple(
         CompareChoice(
             value=one.invocation,

@@ -1,1 +1,1 @@
-"""The page that says which module was tried under which fault, and when."""
+"""The dashboard page that shows which module was tested with which fault, and when."""

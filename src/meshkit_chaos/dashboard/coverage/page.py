@@ -1,7 +1,8 @@
-"""Module × kind of fault: when it was last proved what a part of the mesh does under that fault. Pure.
+"""The Coverage page: a matrix that shows when each module was last tested with each kind of fault.
 
-A proof is a run in which the fault bit and that passed or failed: either way something was learnt. A cell without one is shown
-as never exercised, because nobody notices what is not there; a proof that is older than it may be looks old, however it went.
+A run counts as a test if its fault took effect and it passed or failed, because both verdicts are informative. A cell without
+such a run is explicitly shown as never exercised, because omissions are easy to overlook. A test that is older than allowed is
+shown as old, whatever its verdict.
 """
 
 from __future__ import annotations
@@ -26,19 +27,22 @@ from meshkit_chaos.scenario.names import name_key, one_spelling
 from meshkit_chaos.slo import Duration
 
 RESULTS_PER_SCENARIO: Final = 3
-"""Newest results of each scenario that count as proofs."""
+"""The number of newest results per scenario that count towards coverage."""
 
 _DAY: Final = 24 * 3600 * 10**9
 MAX_AGE: Final = Duration.parse("30d")
-"""Maximum age of a proof where the policy sets none for the module."""
+"""The maximum age of a test, unless the policy sets one for the module."""
 AGEING_FROM: Final = Duration.parse("7d")
-"""Age from which a proof is shown as ageing."""
+"""The age from which a test is shown as ageing."""
 Age = Literal["new", "ageing", "old", "never"]
-"""``ageing``: older than ``AGEING_FROM``, but not too old yet."""
+"""The age class of a test. ``ageing`` means older than ``AGEING_FROM``, but not yet too old."""
 
 
 class CoverageCell(Struct, frozen=True, kw_only=True):
-    """The last proof of a module under one kind of fault. ``day``: empty if there is none; ``days``: its age in UTC days."""
+    """The latest test of one module with one kind of fault.
+
+    ``day`` is empty if there was no test. ``days`` is the age of the test in UTC days.
+    """
 
     kind: str
     age: Age = "never"
@@ -50,7 +54,7 @@ class CoverageCell(Struct, frozen=True, kw_only=True):
 
 
 class CoverageRow(Struct, frozen=True, kw_only=True):
-    """One module. ``within``: the maximum age of its proofs."""
+    """The coverage of one module, with a cell for each kind of fault. ``within`` is the maximum age of its tests."""
 
     module: str
     proofs: tuple[CoverageCell, ...]
@@ -60,16 +64,15 @@ class CoverageRow(Struct, frozen=True, kw_only=True):
 
     @property
     def search(self) -> str:
-        """The text that the filter searches."""
+        """The text that the page's filter box matches against."""
         return " ".join((self.module, *(f"{one.kind} {one.age}" for one in self.proofs if one.day))).lower()
 
 
 class Coverage(Struct, frozen=True, kw_only=True):
-    """``kinds``: faults that were ever tried, with the number of modules; ``never``: the others.
+    """The matrix of modules and kinds of fault on the Coverage page, with its totals.
 
-    ``bare``: modules without a proof.
-
-    ``cells``: all combinations, of which ``exercised`` have a proof.
+    ``kinds`` lists the faults that were tested, each with its number of modules, and ``never`` lists the other faults. ``bare``
+    lists the untested modules. ``cells`` is the number of combinations, of which ``exercised`` were tested.
     """
 
     sentence: str
@@ -92,10 +95,13 @@ def coverage(
     within: Mapping[str, Duration] | None = None,
     environment_class: str = "",
 ) -> Coverage:
-    """``results``: the newest passes and failures of every scenario. ``known``: every scenario, for its modules.
+    """Build the matrix that shows when each module was last tested with each kind of fault.
 
-    ``kinds``: every kind of fault. ``within``: the maximum age of proofs by module, from the policy; its modules have a row
-    even if no scenario tests them. ``environment_class``: the only one that the policy accepts for proofs; empty: any.
+    ``results`` holds the newest passes and failures of every scenario, ``known`` provides the modules of every scenario, and
+    ``kinds`` lists every kind of fault.
+
+    ``max_ages`` holds the policy's maximum test age by module. These modules get a row even if no scenario tests them.
+    ``environment_class`` is the only class that the policy accepts, or empty for any class.
     """
     limits = {name_key(module): limit for module, limit in (within or {}).items()}
     modules = one_spelling((*(within or {}), *(module for one in known for module in one.modules or (NO_MODULE,))))
@@ -124,6 +130,7 @@ def coverage(
 
 
 def _sentence(exercised: int, cells: int, old: int, environment_class: str) -> str:
+    """Describe how many combinations of module and fault were tested, and how many of the tests are too old."""
     where = f" in an environment of class {one_line(environment_class)}, as the policy requires" if environment_class else ""
     aged = f", but the results for {old} of them are too old" if old else ""
     return f"{exercised} of {counted(cells, 'combination')} tested so far{where}{aged}"
@@ -138,6 +145,7 @@ def _row(
     here: str,
     within: Duration,
 ) -> CoverageRow:
+    """Build the coverage row of one module from the newest result for each pair of module and kind of fault."""
     proofs = tuple(_proof(kind, newest.get((name_key(module), kind)), now=now, here=here, within=within) for kind in kinds)
     return CoverageRow(
         module=module,
@@ -149,6 +157,7 @@ def _row(
 
 
 def _proof(kind: str, one: PastScenario | None, *, now: int, here: str, within: Duration) -> CoverageCell:
+    """Build the coverage cell for one kind of fault from its newest result, classifying the result by age."""
     if one is None:
         return CoverageCell(kind=kind)
     past = now - one.at
@@ -164,7 +173,10 @@ def _proof(kind: str, one: PastScenario | None, *, now: int, here: str, within: 
 
 
 def coverage_text(sources: Sources, here: str, parameters: Mapping[str, str]) -> str:
-    """If the policy sets a maximum age for proofs, only results that the gate accepts as proofs count."""
+    """Render the Coverage page as HTML.
+
+    If the policy sets a maximum age for tests, only the results that the gate accepts as tests are counted.
+    """
     del parameters
     policy = sources.settings.policy
     policy = policy if policy is not None and policy.exercised_within else None

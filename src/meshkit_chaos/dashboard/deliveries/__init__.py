@@ -1,1 +1,1 @@
-"""The page of messages and tickets: what was sent, what waits, what failed."""
+"""The dashboard page that shows which notifications and tickets were sent, are waiting or failed."""

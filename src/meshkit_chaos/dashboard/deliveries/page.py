@@ -1,6 +1,6 @@
-"""The page of messages and tickets: what was sent, what waits, and what failed. Pure.
+"""The Deliveries page, which shows the messages and tickets that were sent, are waiting or failed.
 
-Deliveries that need a person come first, then those that failed and will be tried again. Very many are split into parts.
+Deliveries that need attention come first, followed by failed deliveries that will be retried. Long lists are paginated.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from meshkit_chaos.judge.verdict import VerdictName
 from meshkit_chaos.report.escape import clipped, one_line
 
 NEWEST_DELIVERIES: Final = 1500
-"""Newest deliveries on the pages. Older ones are added if they are not settled."""
+"""The number of newest deliveries that are listed. Older deliveries are added if they are unresolved."""
 
 _TONES: Final[dict[Became, VerdictName]] = {
     "pending": "not-run",
@@ -42,15 +42,18 @@ STATE_MEANINGS: Final[dict[Became, str]] = {
     "superseded": "replaced by a later message",
     "dropped": "dropped by a user",
 }
-"""What each state means. Those that need a person come first."""
+"""The explanation of each delivery state. States that need attention come first."""
 MAX_ROWS: Final = 40
-"""Maximum number of deliveries on a page."""
+"""The maximum number of deliveries on a page."""
 _MARKUP: Final = 700
 _NEEDS_SOMEBODY: Final[frozenset[Became]] = frozenset({"dead", "ambiguous"})
 
 
 class DeliveryLine(Struct, frozen=True, kw_only=True):
-    """``href``: only http or https, as it comes from a server. ``key``: for settling it by hand, if that is needed."""
+    """A table row for one message or ticket.
+
+    ``href`` comes from a remote server, so it is limited to http and https. ``key`` is set if a user must resolve the delivery.
+    """
 
     when: str
     channel: str
@@ -67,22 +70,23 @@ class DeliveryLine(Struct, frozen=True, kw_only=True):
 
     @property
     def settled(self) -> bool:
-        """Nothing more will happen to it, so earlier errors are not shown as an alarm."""
+        """Whether the delivery is in a final state, in which earlier errors are not shown as an alarm."""
         return self.state in ("delivered", "superseded", "dropped")
 
     @property
     def size(self) -> int:
-        """The approximate size on the page, in bytes."""
+        """The approximate size of the row on the page, in bytes."""
         texts = (self.title, self.search, self.reason, self.error, self.href, self.key)
         return _MARKUP + sum(len(escape(one).encode("utf-8", "replace")) for one in texts)
 
     @property
     def search(self) -> str:
+        """The text that the page's filter box matches against."""
         return " ".join((self.channel, self.occasion, self.title, self.state, self.did, self.when)).lower()
 
 
 class ChannelLine(Struct, frozen=True, kw_only=True):
-    """One channel. ``counts``: the number of deliveries in each state."""
+    """A summary of one notification channel. ``counts`` holds the number of deliveries in each state."""
 
     channel: str
     newest: str
@@ -91,7 +95,11 @@ class ChannelLine(Struct, frozen=True, kw_only=True):
 
 
 class DeliveriesPage(Struct, frozen=True, kw_only=True):
-    """``lines``: of one part; ``parts``: how many there are. ``states``: the legend of the states that occur."""
+    """The template values for one page of the list of deliveries.
+
+    ``lines`` holds the rows of this page, and ``parts`` is the number of pages. ``states`` is the legend for the states that
+    occur.
+    """
 
     sentence: str
     tone: VerdictName
@@ -102,7 +110,10 @@ class DeliveriesPage(Struct, frozen=True, kw_only=True):
 
 
 def deliveries(sent: Sequence[Delivery], *, part: int = 1) -> DeliveriesPage:
-    """``sent``: all deliveries, newest first. ``part``: which lines are shown; everything else is about all deliveries."""
+    """Build the values for page number ``part`` of the deliveries, which must be sorted newest first.
+
+    ``part`` selects only the rows. The summaries cover all deliveries.
+    """
     if not sent:
         return DeliveriesPage(sentence="no messages have been sent or queued", tone="not-run", lines=())
     held = {one.became for one in sent}
@@ -123,6 +134,7 @@ def lines(sent: Iterable[Delivery]) -> tuple[DeliveryLine, ...]:
 
 
 def _sentence(sent: Sequence[Delivery]) -> str:
+    """Return a headline with the number of deliveries that need attention, will be retried or are waiting."""
     needing = sum(one.became in _NEEDS_SOMEBODY for one in sent)
     stuck = sum(map(_stuck, sent))
     if needing:
@@ -138,7 +150,10 @@ def _sentence(sent: Sequence[Delivery]) -> str:
 
 
 def _tone(sent: Sequence[Delivery]) -> VerdictName:
-    """Good only if something arrived and nothing waits."""
+    """Return the verdict whose colour represents the deliveries as a whole.
+
+    It is ``pass`` only if something was delivered and nothing is waiting.
+    """
     held = {one.became for one in sent}
     if held & _NEEDS_SOMEBODY:
         return "fail"
@@ -152,11 +167,12 @@ def _stuck(one: Delivery) -> bool:
 
 
 def _urgency(one: Delivery) -> tuple[bool, bool]:
+    """Return a sort key that puts deliveries that need attention first, followed by deliveries awaiting a retry."""
     return one.became not in _NEEDS_SOMEBODY, not _stuck(one)
 
 
 def _channels(sent: Sequence[Delivery]) -> tuple[ChannelLine, ...]:
-    """Channels that need a person come first."""
+    """Summarize the deliveries of each channel, with the channels that need attention first."""
     held: dict[str, list[Delivery]] = {}
     for one in sent:
         held.setdefault(one.action.channel, []).append(one)
@@ -165,6 +181,7 @@ def _channels(sent: Sequence[Delivery]) -> tuple[ChannelLine, ...]:
 
 
 def _channel(name: str, ones: Sequence[Delivery]) -> ChannelLine:
+    """Count one channel's deliveries by state. ``deliveries`` must be sorted newest first."""
     count = Counter(one.became for one in ones)
     tones = {_TONES[state] for state in count}
     return ChannelLine(
@@ -176,10 +193,12 @@ def _channel(name: str, ones: Sequence[Delivery]) -> ChannelLine:
 
 
 def _when(one: Delivery) -> str:
+    """Format the time at which a delivery reached its final state, or else the time of its notification."""
     return minute(one.settled_at if one.settled_at is not None else one.action.at)
 
 
 def _line(one: Delivery) -> DeliveryLine:
+    """Build the table row for one delivery, with its texts sanitized and truncated."""
     receipt = one.receipt
     url = receipt.url if receipt is not None else ""
     return DeliveryLine(
@@ -199,13 +218,14 @@ def _line(one: Delivery) -> DeliveryLine:
 
 
 def _did(became: Became, receipt: Receipt) -> str:
-    """What the channel did, or who dropped it."""
+    """Describe what the channel did with a delivery, or who dropped the delivery."""
     if became == "dropped":
         return clipped(one_line(receipt.note), 160) or "dropped by a user"
     return receipt.did if receipt.shown else f"{receipt.did}, but the channel does not confirm that it is shown"
 
 
 def deliveries_text(sources: Sources, here: str, parameters: Mapping[str, str]) -> str:
+    """Render the first page of the list of deliveries as HTML."""
     del parameters
     text = _text(sources, here, 1)
     assert text is not None, "there is always a first part"
@@ -213,14 +233,17 @@ def deliveries_text(sources: Sources, here: str, parameters: Mapping[str, str]) 
 
 
 def deliveries_part_text(sources: Sources, here: str, name: str, parameters: Mapping[str, str]) -> str | None:
-    """A page in the folder ``deliveries``. The first part is not there."""
+    """Render the page with this file name in the ``deliveries`` directory, or return None if there is none.
+
+    The first page is not in that directory.
+    """
     del parameters
     part = paths.part_of_deliveries(name)
     return None if part is None else _text(sources, here, part)
 
 
 def other_deliveries_pages(sources: Sources) -> Iterator[tuple[str, str]]:
-    """The path and the text of every part except the first."""
+    """Yield the path and HTML of every page of deliveries except the first."""
     part = 2
     while (text := _text(sources, path := paths.deliveries(part), part)) is not None:
         yield path, text
@@ -228,6 +251,7 @@ def other_deliveries_pages(sources: Sources) -> Iterator[tuple[str, str]]:
 
 
 def _text(sources: Sources, here: str, part: int) -> str | None:
+    """Render page number ``part`` of the deliveries as HTML, or return None if there is no such page."""
     sent = sources.deliveries(NEWEST_DELIVERIES)
     made = deliveries(sent, part=part)
     if part > made.parts:

@@ -1,1 +1,1 @@
-"""The page of the release gate: its decision on the newest build, overrides, and its log."""
+"""The dashboard page for the release gate: its decision on the newest build, the overrides and the gate log."""

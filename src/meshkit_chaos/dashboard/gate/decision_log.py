@@ -1,8 +1,6 @@
-"""The gate's log on the page: every decision with its findings, how often overrides were used, and whether the log is intact.
+"""Prepares the gate log for display: its decisions and findings, the override rate, and its integrity.
 
-Pure.
-
-A log that was tampered with is shown, too, so no value in it is trusted.
+A log that was tampered with is also shown, so no value in it is trusted.
 """
 
 from __future__ import annotations
@@ -24,15 +22,19 @@ from meshkit_chaos.report import svg
 from meshkit_chaos.report.escape import clipped, one_line
 
 MAX_ENTRIES: Final = 100
-"""Newest entries on the page."""
+"""The number of newest log entries on the page."""
 MAX_MONTHS: Final = 12
-"""Newest months on the page."""
+"""The number of newest months on the page."""
 _MOST_FINDINGS: Final = 20
 _YEAR_10000: Final = 253_402_300_800 * 10**9
 
 
 class EntryLine(Struct, frozen=True, kw_only=True):
-    """One entry. ``findings``: a name, a code and a sentence for what was not good; ``overrides``: whether each was used."""
+    """A table row for one entry of the gate log.
+
+    ``findings`` holds a name, a code and a sentence for each item that was not a plain pass. ``overrides`` describes whether
+    each override was used.
+    """
 
     seq: int
     when: str
@@ -48,13 +50,16 @@ class EntryLine(Struct, frozen=True, kw_only=True):
 
     @property
     def search(self) -> str:
-        """The text that the filter searches."""
+        """The text that the page's filter box matches against."""
         names = (name for finding in self.findings for name in finding[:2])
         return " ".join((self.when, self.what, self.build, self.sentence, self.subject, self.hash, *names)).lower()
 
 
 class Month(Struct, frozen=True, kw_only=True):
-    """The decisions of one month. ``share``: of those that used an override, with its confidence interval."""
+    """A summary of the gate's decisions in one month.
+
+    ``share`` is the share of decisions that used an override, with its confidence interval.
+    """
 
     month: str
     decisions: int
@@ -65,7 +70,11 @@ class Month(Struct, frozen=True, kw_only=True):
 
 
 class DecisionLog(Struct, frozen=True, kw_only=True):
-    """``chain``: whether the log is intact, in words; empty if there is none. ``left``: the number of entries not listed."""
+    """The template values for the gate log section of the Gate page.
+
+    ``chain`` describes whether the log is intact, and is empty if there is no log. ``left`` is the number of entries not
+    listed.
+    """
 
     chain: str = ""
     head: str = ""
@@ -78,7 +87,10 @@ class DecisionLog(Struct, frozen=True, kw_only=True):
 
 
 def decision_log(chain: Chain | None, stored: Iterable[Decision] = ()) -> DecisionLog:
-    """``chain``: the verified log; None if there is none. ``stored``: the decisions in the history."""
+    """Build the gate log section from the verified log and the decisions ``stored`` in the history.
+
+    ``chain`` is None if there is no log.
+    """
     entries = with_stored(chain.entries if chain is not None else (), stored)
     shown = entries[-MAX_ENTRIES:]
     listed = DecisionLog(
@@ -94,7 +106,7 @@ def decision_log(chain: Chain | None, stored: Iterable[Decision] = ()) -> Decisi
 
 
 def override_rate(entries: Sequence[LogEntry]) -> str:
-    """The share of decisions that used an override, in words; empty if there are no decisions."""
+    """Describe the share of decisions that used an override, or return an empty string if there are no decisions."""
     decisions = [entry for entry in entries if entry.kind == "decision"]
     if not decisions:
         return ""
@@ -108,7 +120,7 @@ def override_rate(entries: Sequence[LogEntry]) -> str:
 
 
 def months(entries: Iterable[LogEntry]) -> tuple[Month, ...]:
-    """The newest months with decisions, newest first."""
+    """Summarize the gate's decisions for each of the newest months that have any, newest first."""
     held: dict[str, list[LogEntry]] = {}
     for entry in entries:
         if entry.kind == "decision" and _possible(entry.at):
@@ -118,6 +130,7 @@ def months(entries: Iterable[LogEntry]) -> tuple[Month, ...]:
 
 
 def _month(name: str, entries: Sequence[LogEntry], most: int) -> Month:
+    """Count one month's open, blocked and overridden decisions, and draw them as a bar scaled to ``max_count``."""
     opened, waived = sum(map(_open, entries)), sum(map(_waived, entries))
     low, high = interval(waived, len(entries))
     by_override = sum(_open(entry) and _waived(entry) for entry in entries)
@@ -138,13 +151,14 @@ def _month(name: str, entries: Sequence[LogEntry], most: int) -> Month:
 
 
 def _chain(chain: Chain) -> str:
+    """Describe whether the hash chain of the gate log is intact."""
     if chain.problems:
         return "The log was altered: " + counted(len(chain.problems), "problem")
     return f"{counted(len(chain.entries), 'line')}; the hash chain is intact"
 
 
 def entry_line(entry: LogEntry) -> EntryLine:
-    """An entry of the log as pages show it. Whatever its body contains, it never raises."""
+    """Build the table row for an entry of the gate log. This never raises, whatever the entry's body contains."""
     body = entry.body
     decision = entry.kind == "decision"
     opened = _open(entry)
@@ -165,16 +179,19 @@ def entry_line(entry: LogEntry) -> EntryLine:
 
 
 def _plain(item: Mapping[str, Any]) -> bool:
+    """Return whether an item of a decision met its requirement without an override."""
     code = item.get("code")
     return isinstance(code, str) and code in GOOD and code != "waived"
 
 
 def _finding(item: Mapping[str, Any]) -> tuple[str, str, str]:
+    """Return the name, code and sentence of a decision item as display text."""
     name = item.get("scenario") or f"requirement {item.get('requirement')}"
     return _text(name), _text(item.get("code")), _text(item.get("sentence"))
 
 
 def _use(one: Mapping[str, Any]) -> str:
+    """Describe whether a logged decision used an override, and if not, why."""
     became = f"not used ({_text(one.get('refusal'))})" if one.get("refusal") != "" else "used"
     return f"{_text(one.get('id'))} {became}: {_text(one.get('sentence'))}"
 
@@ -184,15 +201,17 @@ def _open(entry: LogEntry) -> bool:
 
 
 def _waived(entry: LogEntry) -> bool:
-    """Whether an override was used, whatever the decision was."""
+    """Return whether a logged decision used an override, whatever its outcome."""
     return any(one.get("refusal") == "" for one in entry.mappings("overrides"))
 
 
 def _possible(at: int) -> bool:
+    """Return whether a time in nanoseconds since the epoch lies between 1970 and the year 10000."""
     return 0 <= at < _YEAR_10000
 
 
 def _text(value: object) -> str:
+    """Convert an untrusted value into one line of at most 300 characters. None becomes an empty string."""
     return clipped(one_line("" if value is None else str(value)), 300)
 
 

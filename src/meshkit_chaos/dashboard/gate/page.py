@@ -1,4 +1,4 @@
-"""The page of the gate: its decision on the newest build, the overrides, and its log. Pure."""
+"""The Gate page: the gate's decision on the newest build, the overrides and the gate log."""
 
 from __future__ import annotations
 
@@ -22,13 +22,16 @@ from meshkit_chaos.report.escape import one_line
 from meshkit_chaos.report.gate_words import headline, name, ordered, released, story
 
 ENOUGH_POWER: Final = 0.8
-"""Power below which a regression that was not found may still be there."""
+"""The statistical power below which an undetected regression may still exist."""
 MAX_ITEMS: Final = 90
-"""Items of a decision on the page."""
+"""The maximum number of decision items on the page."""
 
 
 class ComparisonLine(Struct, frozen=True, kw_only=True):
-    """An objective compared with an earlier release. ``power``: how likely a regression would have been found."""
+    """A table row that compares one objective with an earlier release.
+
+    ``power`` is the probability that a regression would have been detected.
+    """
 
     objective: str
     kind: str
@@ -42,7 +45,10 @@ class ComparisonLine(Struct, frozen=True, kw_only=True):
 
 
 class ItemLine(Struct, frozen=True, kw_only=True):
-    """``story``: lines with a label: since when, last good, and what would open the gate."""
+    """A table row for one item of the gate's decision, such as a scenario under one requirement.
+
+    ``story`` holds labelled details: since when it fails, the last good build, and what would open the gate.
+    """
 
     about: str
     href: str
@@ -56,7 +62,7 @@ class ItemLine(Struct, frozen=True, kw_only=True):
 
 
 class OverrideLine(Struct, frozen=True, kw_only=True):
-    """``use``: whether the decision on the newest build used it."""
+    """A table row for one override. ``use`` describes whether the decision on the newest build used it."""
 
     id: str
     scenario: str
@@ -73,7 +79,7 @@ class OverrideLine(Struct, frozen=True, kw_only=True):
 
 
 class GatePage(Struct, frozen=True, kw_only=True):
-    """``headline``: empty if there is no policy, or no build to decide on."""
+    """The template values for the Gate page. ``headline`` is empty if there is no policy or no build to decide on."""
 
     headline: str
     open: bool
@@ -94,7 +100,11 @@ def gate_page(
     known: AbstractSet[str],
     stored: Sequence[Decision] = (),
 ) -> GatePage:
-    """``chain``: the verified log; None if there is none. ``known``: scenarios that have a page. ``stored``: in history."""
+    """Build the values for the Gate page from the current decision, the overrides and the gate log.
+
+    ``chain`` is the verified log, or None if there is no log. ``known`` holds the scenarios that have a page, and ``stored``
+    the decisions in the history.
+    """
     uses = {one.id: one for one in decision.overrides} if decision is not None else {}
     in_file = {one.digest for one in overrides.entries}
     lines = [_override(one, uses, now=now, read_from_ref=overrides.protected) for one in overrides.entries]
@@ -113,13 +123,14 @@ def gate_page(
 
 
 def _notes(decision: Decision) -> tuple[str, ...]:
+    """Return the decision's notes, preceded by a notice if some of its items are not shown."""
     more = len(decision.items) - MAX_ITEMS
     cut = (f"{more} more are not shown; `meshkit-chaos gate check` lists all of them",) if more > 0 else ()
     return (*cut, *(one_line(note) for note in decision.notes))
 
 
 def waived_scenarios(entries: Sequence[LogEntry]) -> frozenset[tuple[str, str]]:
-    """The commits and scenarios whose failures a decision accepted."""
+    """Return the pairs of commit and scenario whose failures a logged gate decision waived."""
     found = set()
     for entry in entries:
         subject = entry.body.get("subject")
@@ -131,6 +142,7 @@ def waived_scenarios(entries: Sequence[LogEntry]) -> frozenset[tuple[str, str]]:
 
 
 def _item(item: Item, *, here: str, known: AbstractSet[str]) -> ItemLine:
+    """Build the table row for one item of the gate's decision, linking to its scenario if that is ``known``."""
     tone: VerdictName = "fail" if item.code in EVIDENCE else "inconclusive"
     if item.code in GOOD:
         tone = "invalid" if item.code == "waived" else "pass"
@@ -148,6 +160,7 @@ def _item(item: Item, *, here: str, known: AbstractSet[str]) -> ItemLine:
 
 
 def _comparison(one: Comparison) -> ComparisonLine:
+    """Build the table row for a statistical comparison with an earlier release."""
     seen = one.power >= ENOUGH_POWER
     return ComparisonLine(
         objective=one_line(one.objective),
@@ -163,6 +176,10 @@ def _comparison(one: Comparison) -> ComparisonLine:
 
 
 def _use(use: OverrideUse, *, read_from_ref: bool) -> str:
+    """Describe whether the current decision used an override, and if not, why.
+
+    ``read_from_ref`` is true if the overrides were read from a protected branch rather than a local file.
+    """
     if use.refusal == "unprotected" and not read_from_ref:
         return (
             "not used: the dashboard read this override from a local file, and `meshkit-chaos gate check` uses only "
@@ -172,6 +189,7 @@ def _use(use: OverrideUse, *, read_from_ref: bool) -> str:
 
 
 def _override(one: Override, uses: Mapping[str, OverrideUse], *, now: int, read_from_ref: bool) -> OverrideLine:
+    """Build the table row for an override, with its state at ``now`` and its use in the current decision."""
     use = uses.get(one.id)
     return OverrideLine(
         id=one_line(one.id),
@@ -190,13 +208,17 @@ def _override(one: Override, uses: Mapping[str, OverrideUse], *, now: int, read_
 
 
 def _used_once(one: Override, *, now: int) -> OverrideLine:
-    """An override that only the history knows: it was approved for one run, or deleted from the file."""
+    """Build the table row for an override that exists only in the history, and not in the overrides file.
+
+    Such an override was approved for a single run, or has been deleted from the file.
+    """
     build = one_line(one.subject.get("commit") or one.subject.get("digest", ""))
     use = f"used for {build}; it is not in the overrides file, so it applied to that decision only"
     return structs.replace(_override(one, {}, now=now, read_from_ref=False), state="not in the file", use=use)
 
 
 def gate_text(sources: Sources, here: str, parameters: Mapping[str, str]) -> str:
+    """Render the Gate page as HTML."""
     del parameters
     now = sources.clock.wall_ns()
     overrides = sources.gate_files.overrides()

@@ -1,1 +1,1 @@
-"""The page that shows every scenario, night by night."""
+"""The dashboard page that shows the result of every scenario in every nightly run."""

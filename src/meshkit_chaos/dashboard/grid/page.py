@@ -1,7 +1,7 @@
-"""The pages of the grid: the newest nights, older ones, and several parts if there are many scenarios.
+"""The Grid pages, which show results by scenario and nightly run, paginated by date and by rows.
 
-A server also answers ``?before=`` (an instant, nanoseconds since the epoch), ``?part=`` and ``?q=`` (words that a row must
-have). An export has a page for each of them but the words.
+The server also accepts ``?before=`` (nanoseconds since the epoch), ``?part=`` and ``?q=`` (words that a row must contain). An
+export has a page for each date range and part, but not for search words.
 """
 
 from __future__ import annotations
@@ -22,12 +22,15 @@ from meshkit_chaos.dashboard.shared.wording import day
 from meshkit_chaos.dashboard.sources import GRID_COLUMNS, Sources
 
 MAX_QUESTION: Final = 200
-"""Maximum length of a question."""
+"""The maximum length of the search text, in characters."""
 _DIGITS: Final = len(str(paths.LAST))
 
 
 class GridLinks(Struct, frozen=True, kw_only=True):
-    """Links to the other pages, empty where there is none. ``parts``: a link, a number, and whether it is this page."""
+    """The pagination links of a Grid page. A link is empty if there is no such page.
+
+    ``parts`` holds, for each part, its link, its number and whether it is the current page.
+    """
 
     older: str = ""
     newer: str = ""
@@ -37,21 +40,21 @@ class GridLinks(Struct, frozen=True, kw_only=True):
 
 
 def grid_text(sources: Sources, here: str, parameters: Mapping[str, str]) -> str:
-    """The page that was asked for; the newest nights if there is no such page."""
+    """Render the requested Grid page as HTML, falling back to the newest nightly runs if it does not exist."""
     words = parameters.get("q", "")[:MAX_QUESTION]
     made = _text(sources, here, _number(parameters, "before"), _number(parameters, "part") or 1, words)
     return made if made is not None else _text(sources, here, None, 1, words) or ""
 
 
 def grid_part_text(sources: Sources, here: str, name: str, parameters: Mapping[str, str]) -> str | None:
-    """A page in the folder ``grid``; None if it does not exist."""
+    """Render the page with this file name in the ``grid`` directory, or return None if there is none."""
     del parameters
     asked = paths.part_of_grid(name)
     return None if asked is None else _text(sources, here, *asked, "")
 
 
 def other_grid_pages(sources: Sources) -> Iterator[tuple[str, str]]:
-    """The path and the text of every page of the grid except the first."""
+    """Yield the path and HTML of every Grid page except the first."""
     for before in page_starts(sources.reader.instants(), count=GRID_COLUMNS):
         part = 1 if before is not None else 2
         while (text := _text(sources, path := paths.grid(before, part), before, part, "")) is not None:
@@ -60,6 +63,10 @@ def other_grid_pages(sources: Sources) -> Iterator[tuple[str, str]]:
 
 
 def _text(sources: Sources, here: str, before: int | None, part: int, words: str) -> str | None:
+    """Render one part of the grid of nightly runs before a timestamp, or return None if there is no such page.
+
+    Only rows that contain all words of ``query`` are included.
+    """
     here_span = page_span(sources.reader.instants(), before, count=GRID_COLUMNS)
     held = sources.reader.newest(here_span.size, before=before)
     if before is not None and not held:
@@ -94,7 +101,10 @@ def _text(sources: Sources, here: str, before: int | None, part: int, words: str
 
 
 def _elsewhere(held: PageSpan, made: Grid, *, here: str, before: int | None, words: str) -> GridLinks:
+    """Build the links to older and newer nightly runs, and to the other parts of the grid."""
+
     def there(instant: int | None, part: int) -> str:
+        """Return the relative link to one part of the grid before a timestamp, preserving the search text."""
         if not words:
             return paths.relative(paths.grid(instant, part), here=here)
         asked = {"before": instant, "part": part, "q": words}
@@ -110,6 +120,6 @@ def _elsewhere(held: PageSpan, made: Grid, *, here: str, before: int | None, wor
 
 
 def _number(parameters: Mapping[str, str], name: str) -> int | None:
-    """A parameter as a number; None if it is missing or no number."""
+    """Return a query parameter as a non-negative integer, or None if it is missing or invalid."""
     text = parameters.get(name, "")
     return int(text) if text.isascii() and text.isdigit() and len(text) <= _DIGITS and int(text) <= paths.LAST else None

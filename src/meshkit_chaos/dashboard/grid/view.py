@@ -1,7 +1,7 @@
-"""The table of scenarios by night. Pure.
+"""Builds the table of results with a row for each scenario and a column for each nightly run.
 
-Failing scenarios come first. A cell has the verdict and the convergence time. Results that were announced and never came are
-shown, and so are nights that did not run.
+Failing scenarios come first. Each cell has the verdict and the convergence time. Scheduled scenarios that left no result are
+shown, as are nightly runs that did not take place.
 """
 
 from __future__ import annotations
@@ -25,11 +25,18 @@ from meshkit_chaos.report.wording import URGENCY, WORD
 from meshkit_chaos.scenario.names import name_key
 
 Shown = VerdictName | Literal["missing", "gap", "none"]
-"""A verdict; ``missing``: announced, but no result; ``gap``: the night did not run; ``none``: not part of that night."""
+"""The status of a grid cell: a verdict, or the reason why there is none.
+
+``missing`` means scheduled but without a result, ``gap`` that the nightly run did not take place, and ``none`` that the
+scenario was not part of it.
+"""
 
 
 class GridCell(Struct, frozen=True, kw_only=True, gc=False):
-    """``time``: in short; ``words``: everything, for screen readers and tooltips."""
+    """A grid cell: the result of one scenario in one nightly run.
+
+    ``time`` is the abbreviated recovery time. ``words`` is the full description, for screen readers and tooltips.
+    """
 
     shown: Shown
     words: str
@@ -41,13 +48,13 @@ class GridCell(Struct, frozen=True, kw_only=True, gc=False):
 
     @property
     def label(self) -> str:
-        """The visible text first, then everything: what screen readers say."""
+        """The label for screen readers: the visible text, followed by the full description."""
         flags = ("flaky",) * self.flaky + ("waived",) * self.waived
         return "; ".join(filter(None, (" ".join((*flags, self.time)).strip(), self.words)))
 
 
 class GridRow(Struct, frozen=True, kw_only=True):
-    """``href``: empty for a scenario without any result, as it has no page."""
+    """A grid row: one scenario and its cells. ``href`` is empty for a scenario without results, which has no page."""
 
     scenario: str
     title: str
@@ -60,12 +67,16 @@ class GridRow(Struct, frozen=True, kw_only=True):
 
     @property
     def search(self) -> str:
-        """The text that the filter searches."""
+        """The text that the page's filter box matches against."""
         return " ".join((self.scenario, self.title, self.owner, self.severity, self.newest, *self.modules)).lower()
 
 
 class GridColumn(Struct, frozen=True, kw_only=True):
-    """``branch``, ``environment`` (the cluster, else the class): empty if they are the same in all columns."""
+    """The heading of a grid column, which represents one nightly run.
+
+    ``environment`` is the cluster, or else the environment class. It and ``branch`` are empty if they are the same in all
+    columns.
+    """
 
     day: str
     subject: str
@@ -78,7 +89,10 @@ class GridColumn(Struct, frozen=True, kw_only=True):
 
 
 class Grid(Struct, frozen=True, kw_only=True):
-    """``rows``: of one ``part``; ``parts``: how many there are. ``scenarios``: the number in all parts."""
+    """One page of the table of scenarios by nightly run.
+
+    ``rows`` belong to page number ``part`` of ``parts``. ``scenarios`` is the number of rows on all pages.
+    """
 
     columns: tuple[GridColumn, ...]
     rows: tuple[GridRow, ...]
@@ -109,10 +123,11 @@ def grid(
     part: int = 1,
     words: str = "",
 ) -> Grid:
-    """``known``: the newest result of every scenario, for its title and owner. ``here``: the page that links start from.
+    """Build one page of the table of scenarios by nightly run, with failing scenarios first.
 
-    ``waived``: commits and scenarios whose failures the gate accepted. ``part``: which part of the rows; ``words``: only rows
-    with all of these words.
+    ``known`` holds the newest result of every scenario, for its title and owner. ``here`` is the path of the page that links
+    are relative to. ``waived`` holds the commits and scenarios whose failures the gate waived. ``part`` selects the page of
+    rows, and only rows that contain all words of ``query`` are included.
     """
     names = {one.scenario: one for one in known}
     found: dict[str, dict[int, list[Cell]]] = {name: {} for night in nights for name in night.announced}
@@ -152,16 +167,17 @@ def grid(
 
 
 def _told_apart(several: Sequence[str]) -> Sequence[str]:
-    """Empty texts if all columns have the same one."""
+    """Return the column labels, or empty strings if all non-empty labels are the same."""
     return several if len(set(several) - {""}) > 1 else [""] * len(several)
 
 
 def _places(classes: AbstractSet[str]) -> str:
+    """Return the name of the only environment class, or the number of classes if there are several."""
     return next(iter(classes), "") if len(classes) < 2 else f"{len(classes)} environments"
 
 
 def _order(name: str, row: Mapping[int, Sequence[Cell]], known: PastScenario | None) -> tuple[int, int, int, str]:
-    """The order of rows: what is bad now, then what was bad recently, then by severity."""
+    """Return a key that sorts scenarios by newest status, then by most recent problem, then by severity."""
     ranks = [_RANK[_shown(row[index])] for index in sorted(row)]
     since = next((index for index, rank in enumerate(ranks) if rank < URGENCY["pass"]), _NEVER)
     severity = _SEVERITIES.index(known.severity) if known is not None and known.severity in _SEVERITIES else 0
@@ -173,10 +189,12 @@ _SEVERITIES: Final = ("critical", "high", "medium", "low")
 
 
 def _newest(row: Mapping[int, Sequence[Cell]]) -> Shown:
+    """Return the status of a scenario in the newest nightly run that included it."""
     return _shown(row[min(row)]) if row else "none"
 
 
 def _shown(held: Sequence[Cell]) -> Shown:
+    """Return the worst verdict of the results, or ``missing`` if there are none."""
     return _worst(held).verdict if held else "missing"
 
 
@@ -185,18 +203,19 @@ def _worst(held: Sequence[Cell]) -> Cell:
 
 
 def _search(name: str, known: PastScenario | None, newest: Shown) -> str:
+    """Return the normalized text of a scenario's row that search words are matched against."""
     more = (known.title, known.owner, known.severity, *known.modules) if known is not None else ()
     return name_key(" ".join((name, newest, *more)))
 
 
 def _weight(name: str, known: PastScenario | None, columns: int) -> int:
-    """The approximate size of a row in bytes."""
+    """Estimate the size of a scenario's row in the HTML page, in bytes."""
     heading = 3 * len(_search(name, known, "inconclusive").encode(errors="replace"))
     return 400 + heading + columns * (_CELL + len(plain(name)))
 
 
 _CELL: Final = 310
-"""Approximate size of a cell in bytes, without the name of the scenario."""
+"""The approximate size of a cell, excluding the name of the scenario."""
 
 
 def _row(
@@ -208,6 +227,7 @@ def _row(
     here: str,
     waived: AbstractSet[tuple[str, str]],
 ) -> GridRow:
+    """Build the grid row of one scenario, marking the cells whose failures the gate waived."""
     plain_cells = (_cell(name, night, found.get(index, ()), here=here) for index, night in enumerate(nights))
     cells = tuple(
         structs.replace(cell, waived=(night.subject.get("commit", ""), name) in waived and cell.shown not in ("pass", "none"))
@@ -226,6 +246,7 @@ def _row(
 
 
 def _cell(name: str, night: NightColumn, held: Sequence[Cell], *, here: str) -> GridCell:
+    """Build the grid cell of one scenario in one nightly run, from the worst of its results."""
     if night.missing:
         what = "the nightly run" if night.missed < 2 else f"{night.missed} nightly runs up to this date"
         return GridCell(shown="gap", words=f"{day(night.at)}: {what} did not take place")
@@ -249,6 +270,7 @@ def _cell(name: str, night: NightColumn, held: Sequence[Cell], *, here: str) -> 
 
 
 def _column(night: NightColumn, *, simulated: bool, here: str) -> GridColumn:
+    """Build the column heading for one nightly run."""
     href = paths.relative(paths.invocation(night.invocations[0]), here=here) if night.invocations else ""
     said = "did not run" if night.missed < 2 else f"{night.missed} nightly runs missed"
     subject = short_subject(night.subject)

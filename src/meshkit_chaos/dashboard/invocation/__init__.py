@@ -1,1 +1,1 @@
-"""The page of one invocation with all its scenarios."""
+"""The dashboard page that shows one invocation with all its scenarios."""

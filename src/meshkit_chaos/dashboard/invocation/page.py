@@ -1,4 +1,4 @@
-"""The page of one invocation: the result of every scenario that it announced, with its runs. Pure."""
+"""The page of one invocation, which shows the result and the runs of every scenario that it scheduled."""
 
 from __future__ import annotations
 
@@ -17,16 +17,18 @@ from meshkit_chaos.judge.verdict import VerdictName
 from meshkit_chaos.report.wording import ENVIRONMENT, SIMULATED, URGENCY
 
 BLOCKS_BYTES: Final = 120_000
-"""Maximum size of all scenarios that are shown with their runs."""
+"""The maximum total size of the scenarios that are shown with their runs."""
 LINES_BYTES: Final = 110_000
-"""Maximum size of those that are shown as a line each."""
+"""The maximum total size of the scenarios that are shown as a single line each."""
 _LINE: Final = 270
 _RUN: Final = 490
 _OBJECTIVE: Final = 390
-"""Approximate sizes in bytes, without texts."""
+"""The approximate sizes of the markup, excluding text."""
 
 
 class ObjectiveLine(Struct, frozen=True, kw_only=True):
+    """The verdict and the measured time of one objective in a run, for display."""
+
     name: str
     verdict: VerdictName
     sentence: str
@@ -35,6 +37,8 @@ class ObjectiveLine(Struct, frozen=True, kw_only=True):
 
 
 class RunLine(Struct, frozen=True, kw_only=True):
+    """One run and its objectives, as listed on the page of an invocation."""
+
     run: str
     href: str
     verdict: VerdictName
@@ -46,6 +50,8 @@ class RunLine(Struct, frozen=True, kw_only=True):
 
 
 class ScenarioBlock(Struct, frozen=True, kw_only=True):
+    """The result and the runs of one scenario, as shown on the page of an invocation."""
+
     anchor: str
     scenario: str
     href: str
@@ -58,9 +64,10 @@ class ScenarioBlock(Struct, frozen=True, kw_only=True):
 
 
 class InvocationPage(Struct, frozen=True, kw_only=True):
-    """``lost``: scenarios without a result. ``blocks``: scenarios with their runs, the worst first.
+    """The template values for the page of one invocation.
 
-    On a large page the rest is shown as ``lines``, and ``left_out`` is the number of scenarios without even that.
+    ``lost`` lists the scenarios without a result. ``blocks`` holds scenarios with their runs, worst first. On a large page,
+    further scenarios are shown as single ``lines``, and ``left_out`` is the number of scenarios that are not shown at all.
     """
 
     invocation: str
@@ -78,7 +85,7 @@ class InvocationPage(Struct, frozen=True, kw_only=True):
 
 
 def invocation_page(invocation: PastInvocation, results: Sequence[PastScenario], *, here: str) -> InvocationPage:
-    """The worst results come first."""
+    """Build the values for the page of an invocation, with the worst results first."""
     ordered = sorted(results, key=lambda one: (URGENCY[one.verdict], one.scenario))
     with_result = {one.scenario for one in results}
     whole = _fitting([_weight(one) for one in ordered], BLOCKS_BYTES)
@@ -100,12 +107,12 @@ def invocation_page(invocation: PastInvocation, results: Sequence[PastScenario],
 
 
 def _fitting(weights: Sequence[int], most: int) -> int:
-    """How many of the first ones fit."""
+    """Return how many of the leading items fit into ``max_bytes`` together."""
     return sum(held <= most for held in accumulate(weights))
 
 
 def _weight(one: PastScenario) -> int:
-    """The approximate size of a scenario with its runs, in bytes."""
+    """Estimate the size of a scenario with its runs in the HTML page, in bytes."""
     sizes = (len(objective.name) + len(objective.sentence) + _OBJECTIVE for run in one.runs for objective in run.objectives)
     return _LINE + 3 * len(one.title) + len(one.sentence) + len(one.runs) * _RUN + sum(sizes)
 
@@ -146,6 +153,7 @@ def _objective(one: PastObjective) -> ObjectiveLine:
 
 
 def invocation_text(sources: Sources, here: str, name: str, parameters: Mapping[str, str]) -> str | None:
+    """Render the page of the invocation with the id ``name`` as HTML, or return None if it does not exist."""
     del parameters
     found = sources.reader.invocation(name)
     if found is None:
@@ -154,6 +162,7 @@ def invocation_text(sources: Sources, here: str, name: str, parameters: Mapping[
 
 
 def invocation_page_text(sources: Sources, here: str, found: InvocationResults) -> str:
+    """Render the page of an invocation as HTML, from results that are already loaded."""
     made = invocation_page(*found, here=here)
     grid_link = paths.relative(paths.GRID, here=here)
     kept = paths.evidence(found[0].invocation, here=here) if sources.settings.served else ""

@@ -1,1 +1,1 @@
-"""What other programs read: metrics, badges, a Grafana dashboard and alert rules."""
+"""Outputs for monitoring tools: Prometheus metrics and alert rules, badges, and a Grafana dashboard."""

@@ -1,6 +1,7 @@
-"""Badges as SVG for a scenario, a module or a release: a sign, words and a colour, each enough by itself. Pure.
+"""SVG status badges for a scenario, a module or a release.
 
-The widths of letters are rounded up, so that the text fits in any font.
+The symbol, the text and the colour each convey the status on their own. Character widths are rounded up, so that the text fits
+in any font.
 """
 
 from __future__ import annotations
@@ -31,13 +32,16 @@ _COLOURS: Final[dict[VerdictName, str]] = {
     "invalid": "#6b3fa0",
     "not-run": "#565c66",
 }
-"""Each has a contrast of at least 5.5 with white."""
+"""The background colour for each verdict. Each has a contrast ratio of at least 5.5 with white."""
 _LETTER: Final = 7.2
 _LONGEST: Final = 60
 
 
 def scenario_badge(one: Latest | None, *, name: str, now: int, fresh: Duration) -> str:
-    """The newest result. A pass that is too old or from the future is shown as stale, and is not green."""
+    """Render an SVG badge for the newest result of a scenario.
+
+    A pass that is older than ``max_age`` or dated in the future is shown as stale, and is not green.
+    """
     if one is None:
         return badge(name, UNKNOWN, "not-run")
     if one.verdict == "missing":
@@ -48,6 +52,7 @@ def scenario_badge(one: Latest | None, *, name: str, now: int, fresh: Duration) 
 
 
 def _time(one: Latest) -> str:
+    """Format the time of the objective that is slowest relative to its limit, such as " in ≤2 s". Empty if untimed."""
     if not one.took:
         return ""
     slowest = max(one.took, key=lambda took: (took.hi is None, (took.hi or took.lo) / (took.limit or 1)))
@@ -55,17 +60,21 @@ def _time(one: Latest) -> str:
 
 
 def module_badge(readiness: Readiness, module: str) -> str:
-    """The status of a module in the newest release."""
+    """Render an SVG badge for the status of a module in the newest release."""
     cell = next((row.cells[0] for row in readiness.rows if same_name(row.module, module) and row.cells), None)
     return badge(module, UNKNOWN, "not-run") if cell is None else badge(module, _status_words(cell), STATUS_TONES[cell.status])
 
 
 def _status_words(cell: ReadinessCell) -> str:
+    """Return the lower-case display name of a cell's status."""
     return STATUS_WORDS[cell.status].lower()
 
 
 def release_badge(readiness: Readiness, release: str = "", *, closed: bool = False) -> str:
-    """Whether a release is ready, by default the newest. ``closed``: the gate does not let the newest one through."""
+    """Render an SVG badge that shows whether a release, by default the newest, is ready.
+
+    ``gate_closed`` is true if the gate blocks the newest release.
+    """
     names = [name for name, _ in readiness.releases]
     wanted = release or (names[0] if names else "")
     if wanted not in names or not readiness.rows:
@@ -85,7 +94,10 @@ def release_badge(readiness: Readiness, release: str = "", *, closed: bool = Fal
 
 
 def badge(label: str, said: str, tone: Shown, *, sign: str = "") -> str:
-    """Two fields with texts. ``sign``: replaces the usual one of the ``tone``."""
+    """Render an SVG badge with a label on the left and a coloured message on the right.
+
+    ``symbol`` replaces the default symbol for the ``tone``.
+    """
     verdict: VerdictName = "not-run" if tone == "missing" else tone
     left, right = clipped(one_line(label), _LONGEST), clipped(f"{sign or SYMBOL[verdict]} {one_line(said)}", _LONGEST)
     first, second = _width(left), _width(right)
@@ -112,5 +124,6 @@ def badge(label: str, said: str, tone: Shown, *, sign: str = "") -> str:
 
 
 def _width(text: str) -> int:
+    """Estimate the width of a badge field in pixels, including padding. East Asian characters count double."""
     wide = sum(2 if ord(one) > 0x2E7F else 1 for one in text)
     return round(wide * _LETTER) + 12

@@ -1,4 +1,4 @@
-"""Makes metrics and badges from the same sources as the pages, so that they agree. It only reads."""
+"""Produces metrics and badges from the same data sources as the pages, so that they agree. It never writes."""
 
 from __future__ import annotations
 
@@ -15,17 +15,17 @@ from meshkit_chaos.dashboard.sources import GRID_COLUMNS, RECENT_DELIVERIES, Sou
 
 
 class Feeds:
-    """The metrics and badges of one history."""
+    """The provider of Prometheus metrics and SVG badges for one history."""
 
     def __init__(self, sources: Sources) -> None:
         self._sources = sources
 
     def standings(self) -> tuple[Latest, ...]:
-        """The latest result of each scenario."""
+        """Return the latest result of each scenario."""
         return latest(self._sources.reader, self._sources.reader.newest(GRID_COLUMNS))
 
     def metrics(self) -> str:
-        """All metrics, in the text format of Prometheus."""
+        """Render all metrics in the Prometheus text format."""
         held = self._sources.reader.newest(GRID_COLUMNS)
         policy, decision = self._sources.settings.policy, self._sources.decision()
         return exposition(
@@ -42,7 +42,10 @@ class Feeds:
         )
 
     def badge(self, path: str) -> str | None:
-        """``scenario/NAME.svg``, ``module/NAME.svg``, ``release/NAME.svg`` or ``release.svg``; None for any other path."""
+        """Render the SVG badge at a path, or return None if the path does not name a badge.
+
+        The valid paths are ``scenario/NAME.svg``, ``module/NAME.svg``, ``release/NAME.svg`` and ``release.svg``.
+        """
         folder, _, file = path.rpartition("/")
         name, dot, kind = file.rpartition(".")
         if not dot or kind != "svg" or not name:
@@ -62,7 +65,7 @@ class Feeds:
                 return None
 
     def _closed(self) -> bool:
-        """Whether the gate is closed. With a policy, it is open only after a decision."""
+        """Return whether the gate is closed. If there is a policy, the gate is closed until a decision opens it."""
         decision = self._sources.decision()
         return self._sources.settings.policy is not None and (decision is None or not decision.open)
 
@@ -71,7 +74,7 @@ class Feeds:
         return scenario_badge(one, name=name, now=self._sources.clock.wall_ns(), fresh=self._sources.max_age())
 
     def badges(self) -> Iterator[tuple[str, str]]:
-        """The path and the text of every badge, for an export."""
+        """Yield the path and SVG text of every badge, for a static export."""
         ready, now, fresh = readiness_of(self._sources), self._sources.clock.wall_ns(), self._sources.max_age()
         closed = self._closed()
         yield "badge/release.svg", release_badge(ready, closed=closed)

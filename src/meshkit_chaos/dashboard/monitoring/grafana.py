@@ -1,7 +1,7 @@
-"""A Grafana dashboard over our metrics and a history in PostgreSQL. Pure.
+"""Generates a Grafana dashboard for the Prometheus metrics and for a history in PostgreSQL.
 
-Grafana asks for the two data sources when the dashboard is imported. Without PostgreSQL the upper half still works. A test runs
-every query against a real Prometheus and a real PostgreSQL.
+Grafana prompts for the two data sources on import. The upper half of the dashboard works without PostgreSQL. A test runs every
+query against a real Prometheus and a real PostgreSQL.
 """
 
 from __future__ import annotations
@@ -37,12 +37,12 @@ WHERE $__unixEpochNanoFilter(s.at) AND s.verdict <> 'pass' AND NOT s.invalidated
 
 
 def files() -> dict[str, str]:
-    """The dashboard and the alert rules, by their file names."""
+    """Return the contents of the Grafana dashboard and of the Prometheus alert rules, by file name."""
     return {DASHBOARD: json.dumps(dashboard(), indent=2, ensure_ascii=False) + "\n", ALERTS: rules()}
 
 
 def dashboard() -> dict[str, Any]:
-    """What Grafana imports (schema 39: version 10.4 and later)."""
+    """Build the JSON model that Grafana imports. It uses schema 39, for Grafana 10.4 and later."""
     return {
         "uid": "meshkit-chaos-overview",
         "title": "meshkit-chaos: overview",
@@ -60,11 +60,12 @@ def dashboard() -> dict[str, Any]:
 
 
 def _source(name: str, kind: str) -> dict[str, Any]:
+    """Build a Grafana template variable that lets the user choose a data source of the given kind."""
     return {"name": name, "type": "datasource", "query": kind, "label": name.capitalize(), "current": {}, "hide": 0}
 
 
 def _regions() -> dict[str, Any]:
-    """An annotation for every invocation, from its start to the end of its last run."""
+    """Build the Grafana annotation query that marks each invocation, from its start to the end of its last run."""
     return {
         "name": "Invocations",
         "datasource": _POSTGRES,
@@ -81,7 +82,7 @@ def _regions() -> dict[str, Any]:
 
 
 def _now() -> list[_Panel]:
-    """Panels with the current state, from Prometheus."""
+    """Build the Grafana panels that show the current state, from Prometheus."""
     return [
         _stat("Scenarios blocking the release", "max(meshkit_chaos_release_blocking_scenarios)", width=5, bad_from=1),
         _stat(
@@ -125,7 +126,7 @@ _LIMIT: Final = "sum by (scenario, objective) (meshkit_chaos_objective_limit_sec
 
 
 def _over_time() -> list[_Panel]:
-    """Panels with the past, from the history in PostgreSQL."""
+    """Build the Grafana panels that show past results, from the history in PostgreSQL."""
     return [
         _sql("Recovery times (upper bound)", "timeseries", _TIMES, width=14, unit="s"),
         _sql("Results per day", "timeseries", _VERDICTS, width=10, unit="short", bars=True),
@@ -134,7 +135,7 @@ def _over_time() -> list[_Panel]:
 
 
 def _laid_out(*several: Sequence[_Panel]) -> list[_Panel]:
-    """Place the panels from left to right, in rows."""
+    """Assign ids and grid positions to the panels, filling rows from left to right."""
     laid: list[_Panel] = []
     left = top = lowest = 0
     for number, panel in enumerate((panel for panels in several for panel in panels), start=1):
@@ -147,16 +148,18 @@ def _laid_out(*several: Sequence[_Panel]) -> list[_Panel]:
 
 
 def _panel(title: str, kind: str, *, width: int, height: int, source: dict[str, str], targets: list[_Panel]) -> _Panel:
+    """Build the fields that all Grafana panels share."""
     size = {"w": width, "h": height}
     return {"title": title, "type": kind, "datasource": source, "gridPos": size, "targets": targets, "fieldConfig": {}}
 
 
 def _prometheus(expression: str, **more: Any) -> _Panel:
+    """Build a Grafana query target for a PromQL expression."""
     return {"refId": "A", "datasource": _PROMETHEUS, "expr": expression, **more}
 
 
 def _stat(title: str, expression: str, *, width: int, bad_from: float, unit: str = "short") -> _Panel:
-    """A panel with one number. Missing data is never green."""
+    """Build a Grafana panel with one number, which is red from ``bad_from`` upwards or when there is no data."""
     steps = [{"color": "green", "value": None}, {"color": "red", "value": bad_from}]
     nothing = [{"type": "special", "options": {"match": "null", "result": {"text": "no data", "color": "red"}}}]
     panel = _panel(title, "stat", width=width, height=4, source=_PROMETHEUS, targets=[_prometheus(expression, instant=True)])
@@ -165,6 +168,7 @@ def _stat(title: str, expression: str, *, width: int, bad_from: float, unit: str
 
 
 def _table(title: str, expression: str, *, width: int) -> _Panel:
+    """Build a Grafana table panel that lists the labels of an instant PromQL query."""
     hidden = {"Time": True, "Value": True, "__name__": True, "instance": True, "job": True}
     panel = _panel(
         title,
@@ -178,11 +182,13 @@ def _table(title: str, expression: str, *, width: int) -> _Panel:
 
 
 def _series(title: str, expression: str, *, width: int, unit: str) -> _Panel:
+    """Build a Grafana time series panel for a PromQL expression."""
     panel = _panel(title, "timeseries", width=width, height=9, source=_PROMETHEUS, targets=[_prometheus(expression)])
     return {**panel, "fieldConfig": {"defaults": {"unit": unit, "noValue": "no data"}, "overrides": []}}
 
 
 def _sql(title: str, kind: str, query: str, *, width: int, unit: str = "", bars: bool = False) -> _Panel:
+    """Build a Grafana table or time series panel for a SQL query on the history."""
     shape = "time_series" if kind == "timeseries" else "table"
     target = {"refId": "A", "datasource": _POSTGRES, "rawQuery": True, "rawSql": query, "format": shape}
     panel = _panel(title, kind, width=width, height=10, source=_POSTGRES, targets=[target])

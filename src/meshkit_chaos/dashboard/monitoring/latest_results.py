@@ -1,6 +1,6 @@
-"""The latest result of every scenario, when it last passed, and how long it took. Badges, metrics and the API use it. Pure.
+"""The latest result of every scenario, with its last pass and its times, for badges, metrics and the API.
 
-A scenario is *missing* if a newer invocation announced it but left no result, or if people set all its results aside.
+A scenario is *missing* if a newer invocation scheduled it but left no result, or if all its results were marked invalid.
 """
 
 from __future__ import annotations
@@ -19,7 +19,10 @@ Shown = VerdictName | Literal["missing"]
 
 
 class Took(Struct, frozen=True, kw_only=True):
-    """The slowest run for one objective, in nanoseconds. ``hi`` None: more than ``lo``."""
+    """The time of one objective in its slowest run, in nanoseconds.
+
+    ``hi`` is None if the time is only known to exceed ``lo``.
+    """
 
     objective: str
     verdict: VerdictName
@@ -29,7 +32,11 @@ class Took(Struct, frozen=True, kw_only=True):
 
 
 class Latest(Struct, frozen=True, kw_only=True):
-    """One scenario. ``at``: of the newest result that counts, or None; ``passed``: of the newest pass, or None."""
+    """The current status of one scenario.
+
+    ``at`` is the start time of its newest valid result, and ``passed`` that of its newest pass. Each is None if there is no
+    such result.
+    """
 
     scenario: str
     title: str
@@ -45,7 +52,10 @@ class Latest(Struct, frozen=True, kw_only=True):
 
 
 def latest(reader: OverviewReader, held: Sequence[PastInvocation]) -> tuple[Latest, ...]:
-    """Every scenario of the history, by name. ``held``: the newest invocations, newest first: they say what was announced."""
+    """Return the current status of every scenario in the history, sorted by name.
+
+    ``invocations`` holds the newest invocations, newest first, and determines which scenarios were scheduled.
+    """
     counted = {one.scenario: deciding_result(with_failing_cluster(reader, [one])) for one in reader.results(Ask(newest=1))}
     passed = {one.scenario: one.at for one in reader.results(Ask(verdicts=("pass",), newest=1))}
     announced: dict[str, int] = {}
@@ -62,6 +72,10 @@ def latest(reader: OverviewReader, held: Sequence[PastInvocation]) -> tuple[Late
 
 
 def _latest(name: str, known: PastScenario | None, result: PastScenario | None, passed: int | None, *, lost: bool) -> Latest:
+    """Build the current status of one scenario from its deciding ``result`` and the time of its last pass.
+
+    ``lost`` is true if the newest invocation that scheduled the scenario left no result.
+    """
     newest = result or known
     return Latest(
         scenario=name,
@@ -79,6 +93,7 @@ def _latest(name: str, known: PastScenario | None, result: PastScenario | None, 
 
 
 def _took(result: PastScenario) -> tuple[Took, ...]:
+    """Return the slowest time of each objective across the valid runs of a result."""
     slowest: dict[str, PastObjective] = {}
     for run in result.runs:
         for one in run.objectives:
@@ -90,4 +105,5 @@ def _took(result: PastScenario) -> tuple[Took, ...]:
 
 
 def _slowness(one: PastObjective | None) -> tuple[bool, float, float]:
+    """Return a sort key that orders objective results from fastest to slowest, with None first."""
     return (False, -1.0, -1.0) if one is None else slowness(one.lo, one.hi, one.limit)

@@ -1,7 +1,7 @@
-"""The metrics, in the text format of Prometheus (version 0.0.4). Pure.
+"""Renders the dashboard's metrics in the Prometheus text format, version 0.0.4.
 
-Unknown values are left out: a scenario that never passed has no ``last_pass`` series. So alerts on age or absence also fire if
-there is no evidence.
+Unknown values are omitted. For example, a scenario that never passed has no ``last_pass`` series. Alerts on age or absence
+therefore also fire when there is no evidence.
 """
 
 from __future__ import annotations
@@ -26,7 +26,10 @@ _Sample = tuple[dict[str, str], float]
 
 
 class MetricValues(Struct, frozen=True, kw_only=True):
-    """The values of all metrics. ``nights`` None: there is no schedule; ``gate_open`` None: the gate decided nothing."""
+    """The input values for all Prometheus metrics.
+
+    ``nights`` is None if there is no schedule, and ``gate_open`` is None if the gate has made no decision.
+    """
 
     version: str
     newest: int | None
@@ -39,7 +42,7 @@ class MetricValues(Struct, frozen=True, kw_only=True):
 
 
 def exposition(known: MetricValues) -> str:
-    """All metrics with their help and their type."""
+    """Render all metrics in the Prometheus text format, with their HELP and TYPE lines."""
     out: list[str] = []
     for name, about, samples in _families(known):
         family = f"meshkit_chaos_{name}"
@@ -53,6 +56,7 @@ _Family = tuple[str, str, Iterable[_Sample]]
 
 
 def _families(known: MetricValues) -> Iterable[_Family]:
+    """Yield the name, help text and samples of every metric."""
     yield "build_info", "The version of meshkit-chaos.", [({"version": known.version}, 1)]
     yield "newest_invocation_timestamp_seconds", "The start time of the newest invocation.", _instants([({}, known.newest)])
     yield from _scenario_families(known.scenarios)
@@ -88,6 +92,7 @@ def _families(known: MetricValues) -> Iterable[_Family]:
 
 
 def _scenario_families(scenarios: Sequence[Latest]) -> Iterable[_Family]:
+    """Yield the name, help text and samples of the metrics about scenarios and their objectives."""
     yield (
         "scenario_verdict",
         (
@@ -140,10 +145,12 @@ def _scenario_families(scenarios: Sequence[Latest]) -> Iterable[_Family]:
 
 
 def _flaky(scenarios: Sequence[Latest]) -> list[_Sample]:
+    """Return a metric sample for each scenario with a result, indicating whether that result was flaky."""
     return [({"scenario": one.scenario}, one.flaky) for one in scenarios if one.at is not None]
 
 
 def _release_families(readiness: Readiness) -> Iterable[_Family]:
+    """Yield the name, help text and samples of the metrics about the readiness of the newest release."""
     newest = readiness.releases[0][0] if readiness.releases else ""
     yield (
         "module_standing",
@@ -167,10 +174,12 @@ def _missed(nights: Sequence[NightColumn]) -> int:
 
 
 def _instants(several: Iterable[tuple[dict[str, str], int | None]]) -> list[_Sample]:
+    """Convert labelled nanosecond timestamps into samples in seconds, omitting any that are None."""
     return [(labels, at / _NS) for labels, at in several if at is not None]
 
 
 def _labels(labels: dict[str, str]) -> str:
+    """Format labels as ``{name="value",...}``, or return an empty string if there are none."""
     pairs = ",".join(f'{name}="{_escaped(value)}"' for name, value in labels.items())
     return f"{{{pairs}}}" if pairs else ""
 
@@ -181,4 +190,5 @@ def _escaped(value: str) -> str:
 
 
 def _number(value: float) -> str:
+    """Format a number for Prometheus, with up to nine decimals, or as ``+Inf``."""
     return "+Inf" if value == float("inf") else f"{float(value):.9f}".rstrip("0").rstrip(".")

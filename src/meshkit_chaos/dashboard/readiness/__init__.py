@@ -1,1 +1,1 @@
-"""The first page: whether a release is ready, module by module, and what keeps it back."""
+"""The dashboard's home page, which shows whether each module of a release is ready, and what blocks it."""

@@ -1,7 +1,8 @@
-"""The median time of a scenario in a release, compared with the previous release and the fastest one. Pure.
+"""The median recovery time of a scenario in a release, compared with the previous and the fastest release.
 
-A median is an interval, because each time is one. The interval does not say how few results there are. So a release is called
-slower only if its whole interval is above the other one and a statistical test agrees, which it never does for few results.
+A median is an interval, because each measured time is an interval. Its width does not reflect how few results there are. A
+release is therefore called slower only if its whole interval lies above the other and a statistical test agrees, which never
+happens with few results.
 """
 
 from __future__ import annotations
@@ -19,7 +20,10 @@ from meshkit_chaos.judge.phrases import counted, say_time
 
 
 class Median(Struct, frozen=True, kw_only=True):
-    """``hi`` None: at least half of the results had no upper bound."""
+    """The median recovery time in one release, as an interval in nanoseconds.
+
+    ``hi`` is None if at least half of the results had no upper bound.
+    """
 
     release: str
     lo: int
@@ -28,22 +32,25 @@ class Median(Struct, frozen=True, kw_only=True):
 
     @property
     def words(self) -> str:
+        """The median interval, formatted for display."""
         return say_time(self.lo, self.hi)
 
     @property
     def counted(self) -> str:
-        """With the number of results, which may be small for an old release."""
+        """The formatted median followed by the number of results, which may be small for an old release."""
         return f"{self.words} ({counted(self.results, 'result')})"
 
     @property
     def slowness(self) -> tuple[float, int]:
+        """A sort key that orders medians from fastest to slowest, with unbounded medians last."""
         return inf if self.hi is None else float(self.hi), self.lo
 
 
 class MedianTimes(Struct, frozen=True, kw_only=True):
-    """``own``: of this release; ``before``: of the last earlier one with times; ``best``: of the fastest earlier one.
+    """The median times of one objective in a release and in earlier releases.
 
-    ``slower``: this release is surely slower than the one before.
+    ``own`` belongs to this release, ``before`` to the latest earlier release with times, and ``best`` to the fastest earlier
+    release. ``slower`` is true if this release is significantly slower than ``before``.
     """
 
     objective: str
@@ -54,6 +61,7 @@ class MedianTimes(Struct, frozen=True, kw_only=True):
 
     @property
     def sentence(self) -> str:
+        """A sentence that compares this release's median with the previous and the best release."""
         parts = [f"{self.objective}: {self.own.words}, the median of {counted(self.own.results, 'result')}"]
         if self.before is not None:
             parts.append(f"{'significantly slower than ' if self.slower else ''}{self.before.release}: {self.before.counted}")
@@ -65,10 +73,10 @@ class MedianTimes(Struct, frozen=True, kw_only=True):
 def median_times(
     columns: Sequence[Sequence[Cell]], held: Sequence[Release], column: int, *, level: float
 ) -> MedianTimes | None:
-    """The medians for the release in a column; None if it has no times. ``columns``: results with times, by release.
+    """Compare the median time of the release at index ``column`` with earlier releases. None if it has no times.
 
-    Compares only times of the same objective, in the same class of environments, with the same window for strikes. ``level``:
-    the maximum chance that a release is called slower though nothing changed.
+    ``columns`` holds the timed results of each release. Times are compared only for the same objective, environment class and
+    injection window. ``level`` is the maximum probability of calling a release slower although nothing changed.
     """
     if not columns[column]:
         return None
@@ -86,19 +94,23 @@ def median_times(
 
 
 def _apart(own: Median, before: Median) -> bool:
+    """Return whether the whole interval of the current median lies above the previous median."""
     return before.hi is not None and own.lo > before.hi
 
 
 def _alike(cell: Cell, newest: Cell) -> bool:
+    """Return whether two results have the same injection window, slowest objective and environment class."""
     struck = cell.window == newest.window
     return struck and cell.slowest == newest.slowest and cell.environment_class == newest.environment_class
 
 
 def _spans(cells: Sequence[Cell], newest: Cell) -> list[Span]:
+    """Return the time intervals of the results that are comparable with the newest result."""
     return [Span(cell.lo, cell.hi) for cell in cells if cell.lo is not None and _alike(cell, newest)]
 
 
 def _median(release: str, spans: Sequence[Span]) -> Median:
+    """Compute the median interval of a release's times."""
     upper = median(spans, upper=True)
     hi = None if upper == inf else int(upper)
     return Median(release=release, lo=int(median(spans, upper=False)), hi=hi, results=len(spans))

@@ -1,4 +1,4 @@
-"""The first page: whether a release is ready, and if not, what keeps it back. Also by version and by branch."""
+"""The Readiness page, which shows whether a release is ready and what blocks it, also by version or by branch."""
 
 from __future__ import annotations
 
@@ -26,13 +26,17 @@ from meshkit_chaos.history.renaming import as_recorded
 from meshkit_chaos.report.gate_words import headline
 
 READINESS_VIEWS: Final = {paths.BY_VERSION: "version", paths.BY_BRANCH: "branch"}
-"""Further pages of readiness, and the key of the subject that their columns are."""
+"""The paths of the additional Readiness pages, each with the subject key that defines its columns."""
 BLOCKING_SHOWN: Final = 12
-"""Scenarios that are shown with their builds, of those that keep a release back."""
+"""The number of blocking scenarios that are shown with their suspect builds."""
 
 
 def readiness_text(sources: Sources, here: str, parameters: Mapping[str, str]) -> str | None:
-    """Releases by their usual key; by version and by branch only if that is another key and subjects have it."""
+    """Render the Readiness page at the path ``here`` as HTML, or return None if that view does not exist.
+
+    The main page groups releases by the default key. The views by version and by branch exist only if their key is a different
+    one and appears in a subject.
+    """
     del parameters
     newest = sources.reader.newest(RECENT_INVOCATIONS)
     usual = sources.release_key(newest)
@@ -71,14 +75,17 @@ def readiness_text(sources: Sources, here: str, parameters: Mapping[str, str]) -
 
 
 def _supported(sources: Sources, here: str) -> tuple[Summary, ...]:
-    """A summary of each protected branch, if there are several: more than one may build a version."""
+    """Return a readiness summary of each protected branch, or nothing unless there are several.
+
+    More than one branch may build the same version.
+    """
     rank = branch_ranks(sources.settings.policy)
     found = tuple(one for one in readiness_of(sources, here, by="branch").summaries if rank(one.release) != OTHER)
     return found if len(found) > 1 else ()
 
 
 def _blames(sources: Sources, blocking: Sequence[ScenarioStatus]) -> dict[str, Suspicion]:
-    """By scenario, the same suspects as on its own page."""
+    """Return the suspect builds of each failing scenario, matching what the scenario's own page shows."""
     failing = {one.scenario: one.branch for one in blocking if one.status in ("regressed", "fail")}
     if not failing:
         return {}
@@ -90,14 +97,17 @@ def _blames(sources: Sources, blocking: Sequence[ScenarioStatus]) -> dict[str, S
 
 
 def _undecided(policy: Policy | None, newest: Sequence[PastInvocation]) -> str:
-    """Why there is no decision of the gate."""
+    """Return the reason why the gate has made no decision."""
     if policy is None:
         return "no policy was given"
     return f"the newest result does not identify its {policy.match}" if newest else "there is no result yet"
 
 
 def readiness_of(sources: Sources, here: str = paths.READINESS, *, by: str = "") -> Readiness:
-    """The status of each module in each of the newest releases. ``by``: the key that tells releases apart; empty: the usual."""
+    """Load the status of each module in each of the newest releases.
+
+    ``by`` is the subject key that identifies a release, or empty for the default key.
+    """
     policy = sources.settings.policy
     rank = branch_ranks(policy)
     newest = newest_with_branches(sources.reader.newest(SEARCHED_INVOCATIONS), newest=RECENT_INVOCATIONS, rank=rank)
@@ -121,7 +131,7 @@ def readiness_of(sources: Sources, here: str = paths.READINESS, *, by: str = "")
 
 
 def waivers_of(sources: Sources) -> Waivers:
-    """Failures that people accepted, and that are still accepted now."""
+    """Load the failures that overrides have waived, both the waivers still in force and the ended ones."""
     overrides = sources.gate_files.overrides()
     decision = sources.decision(overrides) if overrides.entries else None
     return waivers(sources.gate_log(), decision, overrides, now=sources.clock.wall_ns())

@@ -1,4 +1,7 @@
-"""How many of a branch's recent nights failed. One good night does not make up for failures in every third. Pure."""
+"""Counts the failures among a branch's recent nightly runs, to detect a flaky branch.
+
+One passing nightly run does not make up for a failure in every third one.
+"""
 
 from __future__ import annotations
 
@@ -14,14 +17,17 @@ from meshkit_chaos.history.model import Cell, PastInvocation
 from meshkit_chaos.judge.phrases import counted
 
 RECENT: Final = 10
-"""Recent nights that count."""
+"""The number of recent nightly runs that are considered."""
 UNSTEADY_NIGHTS: Final = 2
-"""Number of failed nights from which a branch is unsteady. One may be a bad night."""
+"""The number of failed nightly runs from which a branch is flaky. A single failure may be an outlier."""
 _HALF_DAY: Final = 12 * 3600 * 10**9
 
 
 class RecentNights(Struct, frozen=True, kw_only=True):
-    """``failed`` of the last ``looked`` nights. ``row``: good nights since the last failure, which may be ``luck``."""
+    """The failure count of a branch's recent nightly runs: ``failed`` of the last ``looked``.
+
+    ``row`` is the number of passing nightly runs since the last failure. ``luck`` is true if those passes may be due to chance.
+    """
 
     failed: int = 0
     looked: int = 0
@@ -30,16 +36,20 @@ class RecentNights(Struct, frozen=True, kw_only=True):
 
     @property
     def unsteady(self) -> bool:
+        """Whether the branch is flaky: it failed repeatedly, or too few runs have passed since a failure."""
         return self.failed >= UNSTEADY_NIGHTS or (self.luck and self.failed > 0)
 
     @property
     def words(self) -> str:
-        """A note to show beside a pass; empty if the branch is steady."""
+        """A note about recent failures to show next to a pass, or an empty string if the branch is not flaky."""
         return f"{self.failed} of its last {counted(self.looked, 'nightly run')} failed" if self.unsteady else ""
 
 
 def recent_nights(line: Iterable[PastInvocation], cells: Mapping[str, Sequence[Cell]], waivers: Waivers) -> RecentNights:
-    """``line``: invocations of one branch; ``cells``: results by invocation. Failures that people accepted do not count."""
+    """Count the failures among the recent nightly runs of one branch, ignoring waived failures.
+
+    ``cells`` holds the results by invocation id.
+    """
     nights: dict[str, bool] = {}
     held: dict[str, list[Cell]] = {}
     for one in sorted(line, key=lambda one: one.at, reverse=True):
@@ -60,9 +70,9 @@ def recent_nights(line: Iterable[PastInvocation], cells: Mapping[str, Sequence[C
 
 
 def may_be_luck(cells: Iterable[Cell]) -> bool:
-    """Whether too few runs passed since the last failure to show that it was fixed. For faults that strike at spread moments.
+    """Return whether too few runs have passed since the last failure to show that it was fixed.
 
-    ``cells``: newest first.
+    This applies only to failures with varying injection offsets. ``cells`` must be sorted newest first.
     """
     passed: list[Cell] = []
     for cell in cells:

@@ -1,7 +1,7 @@
-"""The status of one scenario in one release, with its reason, since when, and between which builds. Pure.
+"""Determines the status of a scenario in a release, with its reason, its start, and the builds involved.
 
-Only a pass is good, and only if nothing newer contradicts it: a scenario that a newer invocation announced and left no result
-of is *missing*. A waiver turns a failure into *waived*, never into a pass, and covers only results that the gate had seen.
+Only a pass is good, and only if nothing newer contradicts it: a scenario is *missing* if a newer invocation scheduled it but
+left no result. A waiver turns a failure into *waived*, never into a pass, and covers only the results that the gate had seen.
 """
 
 from __future__ import annotations
@@ -56,18 +56,18 @@ STATUS_TONES: Final[dict[Status, VerdictName]] = {
     "waived": "invalid",
     "pass": "pass",
 }
-"""The verdict whose sign and colour each status has."""
+"""The verdict whose symbol and colour each status uses."""
 ACCEPTED: Final[frozenset[Status]] = frozenset({"pass", "waived"})
-"""Statuses that do not keep a release back."""
+"""The statuses that do not block a release."""
 RECENT_RESULTS: Final = 10
-"""Newest results that count for how often a scenario failed recently."""
+"""The number of newest results from which a scenario's recent failures are counted."""
 UNSTEADY_FAILURES: Final = 2
-"""Number of failures among them from which a scenario that passes now is unsteady. One may be a bad night."""
+"""The number of recent failures from which a passing scenario is flaky. A single failure may be an outlier."""
 _WAIVABLE: Final[frozenset[Status]] = frozenset({"regressed", "fail", "undecided"})
 
 
 class BuildOnDay(Struct, frozen=True, kw_only=True):
-    """The build and the day of a result, with a link to it."""
+    """The build and the day of a result, with a link to that result."""
 
     build: str
     day: str
@@ -75,11 +75,11 @@ class BuildOnDay(Struct, frozen=True, kw_only=True):
 
 
 class ScenarioStatus(Struct, frozen=True, kw_only=True):
-    """One scenario in one release. ``since``: the day of its first bad result; empty if that is not known.
+    """The status of one scenario in one release, with the details that explain it.
 
-    ``branch``: of the result that decides. ``watched``: that result had no fault. ``lately``: how often it failed recently, if
-    it also failed before its last pass, or passes now but is unsteady. ``nights``: the number of bad results since the last
-    pass.
+    ``since`` is the day of the first bad result, or empty if that is unknown. ``nights`` is the number of bad results since the
+    last pass. ``branch`` is the branch of the deciding result, and ``watched`` is true if that result injected no fault.
+    ``lately`` describes the recent failures if the scenario also failed before its last pass, or passes now but is flaky.
     """
 
     scenario: str
@@ -104,7 +104,7 @@ class ScenarioStatus(Struct, frozen=True, kw_only=True):
 
 
 class StatusReason(NamedTuple):
-    """``result``: the result that decides the status; None if there is none."""
+    """A scenario's status with its explanation. ``result`` is the result that determines the status, if any."""
 
     status: Status
     sentence: str
@@ -112,22 +112,23 @@ class StatusReason(NamedTuple):
 
 
 class _Line(NamedTuple):
-    """Invocations that are judged together, newest first, and their names."""
+    """Invocations that are evaluated together, newest first, and the set of their ids."""
 
     invocations: tuple[PastInvocation, ...]
     names: frozenset[str]
 
 
 def _line(invocations: Sequence[PastInvocation]) -> _Line:
+    """Wrap invocations in a group that also holds the set of their ids."""
     return _Line(tuple(invocations), frozenset(one.invocation for one in invocations))
 
 
 class ReleaseStatus:
-    """Finds the status of any scenario in any release. A release is named by its column in the table, from 0.
+    """An evaluator for the status of any scenario in any release, which is identified by its zero-based column.
 
-    ``held``: the releases. ``cells``: results by scenario, newest first. ``compare``: a URL with ``{last}`` and ``{first}``;
-    empty: no link. Passes grow stale in every column with the key ``branch``, else only in the first. If nothing changed, at
-    most the share ``FALSE_ALARMS`` of pages calls a release slower.
+    ``cells`` holds the results by scenario, newest first. ``compare`` is a URL template with ``{last}`` and ``{first}``, or
+    empty for no link. Passes become stale in every column if ``key`` is ``branch``, and otherwise only in the first. If nothing
+    changed, at most the share ``FALSE_ALARM_RATE`` of pages calls a release slower.
     """
 
     def __init__(
@@ -153,6 +154,7 @@ class ReleaseStatus:
         self._lines = [self._lines_of(release) for release in held]
 
     def of(self, column: int, known: PastScenario) -> ScenarioStatus:
+        """Return the status of the scenario of ``known`` in the release at index ``column``."""
         every = self._cells.get(known.scenario, ())
         judged = self._judged(column, known.scenario, every)
         waiver = self._waiver(column, known.scenario, every, judged)
@@ -181,7 +183,10 @@ class ReleaseStatus:
         )
 
     def _lines_of(self, release: Release) -> dict[str, _Line]:
-        """By branch, if several built the release recently: a pass on one does not make up for a failure on another."""
+        """Group a release's invocations by recently active branch. The result is empty if only one branch built it.
+
+        Branches are evaluated separately because a pass on one does not make up for a failure on another.
+        """
         found: dict[str, list[PastInvocation]] = {}
         for one in release.invocations:
             found.setdefault(one.subject.get("branch", ""), []).append(one)
@@ -189,7 +194,7 @@ class ReleaseStatus:
         return lately if len(found) > 1 else {}
 
     def _judged(self, column: int, scenario: str, every: Sequence[Cell]) -> StatusReason:
-        """The status over all branches that built the release, or on one that built it recently, if that is worse."""
+        """Return a scenario's status across all branches of a release, or on one recent branch if that is worse."""
         worst = self._judged_by(column, scenario, every, self._whole[column])
         for branch, line in self._lines[column].items():
             one = self._judged_by(column, scenario, every, line)
@@ -199,6 +204,7 @@ class ReleaseStatus:
         return worst
 
     def _judged_by(self, column: int, scenario: str, every: Sequence[Cell], line: _Line) -> StatusReason:
+        """Return a scenario's status, with its reason, in one group of a release's invocations."""
         mine = [cell for cell in every if cell.invocation in line.names and cell.counts]
         failed = next((cell for cell in mine if cell.verdict == "fail" and self._same_build(cell, mine[0])), None)
         if failed is not None:
@@ -223,7 +229,7 @@ class ReleaseStatus:
         return StatusReason("pass", f"passed on {day(newest.at)}" + (", flaky" if newest.flaky else ""), newest)
 
     def _lost(self, line: _Line, scenario: str, every: Sequence[Cell]) -> PastInvocation | None:
-        """The newest invocation that announced the scenario, if it left no result."""
+        """Return the newest invocation that scheduled the scenario, if it left no result and no newer one has any."""
         left = {cell.invocation for cell in every}
         for one in line.invocations:
             if one.invocation in left:
@@ -233,18 +239,18 @@ class ReleaseStatus:
         return None
 
     def _passed_before(self, column: int, every: Sequence[Cell], failed: Cell) -> bool:
-        """Whether it passed in an earlier release; with the key ``branch``, earlier on the same branch."""
+        """Return whether the scenario passed in an earlier release or, when grouped by branch, earlier on its branch."""
         names = self._names[column] if self._branches else frozenset().union(*self._names[column + 1 :])
         earlier = (cell for cell in every if cell.counts and cell.at < failed.at and cell.invocation in names)
         return any(cell.verdict == "pass" for cell in earlier)
 
     def _same_build(self, cell: Cell, newest: Cell) -> bool:
-        """Whether two results are of the same build: only a pass of another one makes up for a failure."""
+        """Return whether two results tested the same build. Only a pass of another build makes up for a failure."""
         one, other = self._subjects.get(cell.invocation, {}), self._subjects.get(newest.invocation, {})
         return one.get("commit", cell.invocation) == other.get("commit", newest.invocation)
 
     def _waiver(self, column: int, scenario: str, every: Sequence[Cell], judged: StatusReason) -> Waiver | None:
-        """The waiver of this build, if the gate used it after the last bad result of the build."""
+        """Return the waiver for the scenario and build, if the gate used it after the build's last bad result."""
         lines = (self._whole[column], *self._lines[column].values())
         lost = any(self._lost(line, scenario, every) is not None for line in lines)
         if judged.result is None or judged.status not in _WAIVABLE or lost:
@@ -255,20 +261,21 @@ class ReleaseStatus:
         return found if found is not None and all(cell.at <= found.decided for cell in bad) else None
 
     def _note(self, scenario: str, judged: StatusReason) -> str:
+        """Explain why an earlier waiver for this scenario and build no longer applies. Empty if there was none."""
         commit = self._commit(judged.result) if judged.result is not None and judged.status in _WAIVABLE else ""
         return self._waivers.ended.get((commit, scenario), "") if commit else ""
 
     def _series(self, every: Sequence[Cell], result: Cell | None) -> Sequence[Cell]:
-        """A failure in a cluster is explained by that cluster's results."""
+        """Return the results that explain ``result``: its cluster's results for a failure in a cluster, otherwise all."""
         if result is None or result.verdict != "fail" or not cluster_of(failed := self._invocations[result.invocation]):
             return every
         names = {one.invocation for one in series_of(failed, list(self._invocations.values()))}
         return [cell for cell in every if cell.invocation in names]
 
     def _turn(self, every: Sequence[Cell], judged: StatusReason) -> tuple[Cell | None, Cell | None, int]:
-        """The first bad result since the last pass, that pass, and the number of bad results since.
+        """Return the first bad result since the last pass, that pass, and the number of bad results since it.
 
-        On the branch of the result; on any branch if it never passed there.
+        The search uses the branch of the deciding result, or all branches if the scenario never passed there.
         """
         if judged.status == "pass":
             return None, None, 0
@@ -281,7 +288,7 @@ class ReleaseStatus:
         return own if own[1] is not None or self._branches else since_last_pass(result, counting)
 
     def _lately(self, every: Sequence[Cell], judged: StatusReason, nights: int) -> str:
-        """How often it failed recently, if a pass among the failures may have been luck; else empty."""
+        """Describe how often the scenario failed recently, if a pass among the failures may be luck. Otherwise empty."""
         result = judged.result
         if result is None or result.verdict not in ("pass", "fail"):
             return ""
@@ -293,9 +300,11 @@ class ReleaseStatus:
         return f"{failed} of its last {len(line)} results failed" if failed >= least else ""
 
     def _timed(self, names: AbstractSet[str], every: Sequence[Cell]) -> list[Cell]:
+        """Return the valid results of the given invocations that have a measured time."""
         return [cell for cell in every if cell.counts and cell.lo is not None and cell.invocation in names]
 
     def _sight(self, cell: Cell | None) -> BuildOnDay | None:
+        """Return the build, day and link of a result, or None if there is no result."""
         if cell is None:
             return None
         href = paths.relative(paths.invocation(cell.invocation), here=self._here) + "#" + paths.anchor(cell.scenario)
@@ -308,5 +317,6 @@ class ReleaseStatus:
         return self._subjects.get(cell.invocation, {}).get("branch", "")
 
     def _link(self, bad: Cell | None, good: Cell | None) -> str:
+        """Return the link that compares the commits of the last good and the first bad result. It may be empty."""
         first, last = (self._commit(cell) if cell is not None else "" for cell in (bad, good))
         return compare_link(self._compare, last, first)

@@ -1,8 +1,8 @@
-"""The table of modules by release: is each module ready, and if not, why and since when. Pure.
+"""Builds the table that shows whether each module is ready in each release and, if not, why and since when.
 
-A release is one value of one key of the subject, such as a version or a branch. A cell has the status of the module's worst
-scenario, so it is green only if every scenario has a fresh pass. What nobody tested is *missing*, which is not good either;
-that includes modules that the policy names but no scenario tests.
+A release is one value of a subject key, such as a version or a branch. A cell has the status of the module's worst scenario, so
+it is green only if every scenario has a recent pass. Anything untested is *missing*, which does not count as good. This
+includes modules that the policy names but no scenario tests.
 """
 
 from __future__ import annotations
@@ -36,20 +36,21 @@ from meshkit_chaos.scenario.names import name_key, one_spelling
 from meshkit_chaos.slo import Duration
 
 Retired = Callable[[str, str], bool]
-"""A scenario and a protected branch → whether that branch is known to have removed the scenario."""
+"""A function that returns whether a scenario is known to have been removed from a protected branch."""
 NO_MODULE: Final = "(no module)"
 MAX_PER_CELL: Final = 12
-"""Maximum number of scenarios listed in a cell, the worst first. The grid shows all."""
+"""The maximum number of scenarios listed in a cell, worst first. The Grid page shows all of them."""
 MAX_SCENARIOS: Final = 320
-"""Maximum number of scenarios listed in all cells together, though each cell lists at least one."""
+"""The maximum number of scenarios listed in all cells together, although each cell lists at least one."""
 MAX_CELLS: Final = 250
-"""Maximum number of cells."""
+"""The maximum number of cells in the table."""
 
 
 class ReadinessCell(Struct, frozen=True, kw_only=True):
-    """``sentence``: the reason for the status; ``short``: the same for small cells. ``slower``: how many scenarios got slower.
+    """The status of one module in one release.
 
-    ``unsteady``: a note if scenarios pass now but failed recently, else empty.
+    ``sentence`` gives the reason for the status, and ``short`` abbreviates it for small cells. ``slower`` is the number of
+    scenarios that became slower. ``unsteady`` is a note if scenarios pass now but failed recently, and is otherwise empty.
     """
 
     status: Status
@@ -61,11 +62,12 @@ class ReadinessCell(Struct, frozen=True, kw_only=True):
 
     @property
     def tone(self) -> VerdictName:
+        """The verdict whose symbol and colour the cell uses."""
         return STATUS_TONES[self.status]
 
 
 class ReadinessRow(Struct, frozen=True, kw_only=True):
-    """``href``: the grid of this module."""
+    """The status of one module in each release. ``href`` links to the Grid page, filtered by this module."""
 
     module: str
     cells: tuple[ReadinessCell, ...]
@@ -73,7 +75,10 @@ class ReadinessRow(Struct, frozen=True, kw_only=True):
 
 
 class Summary(Struct, frozen=True, kw_only=True):
-    """A whole release in a few words. ``status``: of its worst scenario; ``nights``: of the branch that built it."""
+    """A short summary of the readiness of one release.
+
+    ``status`` is that of its worst scenario. ``nights`` covers the branch that built it.
+    """
 
     release: str
     status: Status
@@ -83,10 +88,12 @@ class Summary(Struct, frozen=True, kw_only=True):
 
     @property
     def ready(self) -> bool:
+        """Whether no scenario blocks the release and its branch is not flaky."""
         return not self.bad and not self.nights.unsteady
 
     @property
     def words(self) -> str:
+        """A short status text, such as "ready" or "2 scenarios not passing"."""
         if self.bad:
             return f"{counted(self.bad, 'scenario')} {'stale' if self.status == 'stale' else 'not passing'}"
         accepted = f", {self.waived} waived" if self.waived else ""
@@ -94,13 +101,13 @@ class Summary(Struct, frozen=True, kw_only=True):
 
 
 class Readiness(Struct, frozen=True, kw_only=True):
-    """``key``: what tells releases apart; ``releases``: names and days.
+    """The table of modules by release, with the rows that are worst in the first release at the top.
 
-    The rows that are worst in the first release come first.
+    ``key`` is the subject key that identifies a release. ``releases`` holds the name and day of each release, and ``summaries``
+    its summary.
 
-    The first release is the newest one of the protected branch. ``blocking``, ``untested``, ``waived`` and ``watched`` are
-    about it. ``untested``: modules without a scenario; ``watched``: modules that were never under a fault. ``summaries``: one
-    for each release.
+    The first release is the newest one on the protected branch. ``blocking``, ``waived``, ``untested`` (modules without a
+    scenario) and ``watched`` (modules never tested with a fault) all refer to that release.
     """
 
     key: str
@@ -115,28 +122,29 @@ class Readiness(Struct, frozen=True, kw_only=True):
 
     @property
     def good(self) -> bool:
-        """Whether nothing keeps the first release back now. It may still be unsteady."""
+        """Whether nothing currently blocks the first release. It may still be flaky."""
         return bool(self.releases and self.rows and not self.blocking and not self.untested and not self.watched)
 
     @property
     def ready(self) -> bool:
+        """Whether nothing blocks the first release and its branch is not flaky."""
         return self.good and not self.summaries[0].nights.unsteady
 
     @property
     def listed(self) -> int:
-        """Number of scenarios that each cell lists."""
+        """The number of scenarios that each cell lists."""
         return min(
             MAX_PER_CELL, max(1, MAX_SCENARIOS // (max(1, min(len(self.rows), self.shown)) * max(1, len(self.releases))))
         )
 
     @property
     def shown(self) -> int:
-        """Number of modules that the page shows, the worst first."""
+        """The maximum number of modules that the page shows, worst first."""
         return max(1, MAX_CELLS // max(1, len(self.releases)))
 
 
 def none_retired(scenario: str, branch: str) -> bool:
-    """For histories where no removed scenario is known."""
+    """Return False. This is the default for histories in which no scenario is known to have been removed."""
     del scenario, branch
     return False
 
@@ -156,10 +164,13 @@ def readiness(
     rank: Rank = no_ranks,
     retired: Retired = none_retired,
 ) -> Readiness:
-    """``compare``: a URL with ``{last}`` and ``{first}`` for two commits. ``required``: modules that must be tested.
+    """Build the table with the status of each module in each release.
 
-    A scenario that only pull requests ran so far is not missing on a protected branch (``rank``). A scenario that a protected
-    branch removed (``retired``) does not keep it back.
+    ``compare`` is a URL template with ``{last}`` and ``{first}`` for two commits. ``required`` lists the modules that must be
+    tested.
+
+    A scenario that has only run in pull requests is not missing on a protected branch (see ``rank``). A scenario that a
+    protected branch has removed (see ``retired``) does not block that branch.
     """
     by_scenario: dict[str, list[Cell]] = {}
     by_invocation: dict[str, list[Cell]] = {}
@@ -214,19 +225,26 @@ def readiness(
 
 
 def _only_watched(rows: Sequence[ReadinessRow]) -> tuple[str, ...]:
-    """Modules that were never under a fault. Scenarios without a module count only if no other scenario had a fault."""
+    """Return the modules that were only observed, and never tested with a fault.
+
+    Scenarios without a module count only if no other scenario had a fault.
+    """
     found = tuple(row.module for row in rows if row.cells and _untouched(row.cells[0].scenarios))
     return found if len(found) == len(rows) else tuple(module for module in found if module != NO_MODULE)
 
 
 def _untouched(ones: Sequence[ScenarioStatus]) -> bool:
+    """Return whether there is at least one scenario, and all of them passed without injecting a fault."""
     return bool(ones) and all(one.watched and one.status == "pass" for one in ones)
 
 
 def _without_retired(
     release: Release, column: Mapping[str, ScenarioStatus], *, rank: Rank, retired: Retired
 ) -> dict[str, ScenarioStatus]:
-    """Leave out scenarios that the branch removed. Only those that are not good and did not run last are looked up."""
+    """Return a release's scenario statuses without the scenarios that its protected branch has removed.
+
+    Only blocking scenarios that the newest invocation did not schedule are looked up.
+    """
     if not release.branch or rank(release.branch) == OTHER:
         return dict(column)
     newest = release.invocations[0].announced
@@ -240,7 +258,7 @@ def _without_retired(
 def _proposed(
     held: Sequence[Release], known: Sequence[PastScenario], cells: Mapping[str, Sequence[Cell]], rank: Rank
 ) -> frozenset[str]:
-    """Scenarios that exist only on branches that are not protected."""
+    """Return the scenarios that exist only on unprotected branches."""
     every = {one.invocation: one for release in held for one in release.invocations}
     own = {name for name, one in every.items() if rank(branch_of(one.subject)) != OTHER}
     announced = {scenario for name in own for scenario in every[name].announced}
@@ -255,12 +273,13 @@ def _proposed(
 
 
 def _line(held: Sequence[Release], release: Release) -> list[PastInvocation]:
-    """All invocations of the branch that built a release, up to the release's newest one."""
+    """Return all invocations on the branch that built a release, up to the newest invocation of that release."""
     every = (one for other in held for one in other.invocations)
     return [one for one in every if branch_of(one.subject) == release.branch and one.at <= release.at]
 
 
 def _summary(release: Release, column: Mapping[str, ScenarioStatus], nights: RecentNights) -> Summary:
+    """Summarize a release by its worst status and its numbers of blocking and waived scenarios."""
     standings = [one.status for one in column.values()]
     return Summary(
         release=release.name,
@@ -272,21 +291,24 @@ def _summary(release: Release, column: Mapping[str, ScenarioStatus], nights: Rec
 
 
 def required_modules(policy: Policy) -> tuple[str, ...]:
-    """Modules that a policy names without a glob."""
+    """Return the modules that a policy names explicitly, rather than by a glob."""
     named = {module for one in policy.requirements for module in one.modules if not is_glob(module)}
     return tuple(sorted(named | policy.exercised_within.keys()))
 
 
 def _worst_first(one: ScenarioStatus) -> tuple[int, str]:
+    """Return a sort key that orders scenarios from worst to best status, and then by name."""
     return WORST_FIRST.index(one.status), one.scenario
 
 
 def _grid_link(module: str, *, here: str) -> str:
+    """Return a relative link to the Grid page, filtered by a module."""
     grid = paths.relative(paths.GRID, here=here)
     return grid if module == NO_MODULE else f"{grid}#filter={quote(module.encode('utf-8', 'replace'), safe='')}"
 
 
 def _sentence(summaries: Sequence[Summary], rows: Sequence[ReadinessRow], *, untested: int, watched: int) -> str:
+    """Return the headline that states whether the first release is ready, flaky or not ready, and why."""
     if not summaries or not rows:
         return "There are no results yet, so no release is ready."
     first = summaries[0]
@@ -306,6 +328,7 @@ def _sentence(summaries: Sequence[Summary], rows: Sequence[ReadinessRow], *, unt
 
 
 def _cell(ones: Sequence[ScenarioStatus], module: str) -> ReadinessCell:
+    """Build the cell of one module in one release from the statuses of its scenarios. The worst status wins."""
     if not ones:
         return ReadinessCell(status="missing", sentence="no scenario tests it", short="no scenario", scenarios=())
     ordered = sorted(ones, key=_worst_first)
@@ -331,16 +354,19 @@ def _cell(ones: Sequence[ScenarioStatus], module: str) -> ReadinessCell:
 
 
 def _unsteady(one: ScenarioStatus) -> bool:
+    """Return whether a scenario passes now but failed recently."""
     return one.status == "pass" and bool(one.lately)
 
 
 def _passed(ones: Sequence[ScenarioStatus]) -> str:
+    """Describe how many scenarios passed and how many were flaky, with the median time if there is only one."""
     flaky = sum(one.sentence.endswith("flaky") for one in ones)
     said = f"{counted(len(ones), 'scenario')} passed" + (f", {flaky} flaky" if flaky else "")
     return f"{said}; median {ones[0].times.own.words}" if len(ones) == 1 and ones[0].times is not None else said
 
 
 def _why(worst: ScenarioStatus, alike: int) -> str:
+    """Explain a cell's status by its worst scenario. ``count`` is the number of scenarios with that status."""
     more = f", and {alike - 1} more" if alike > 1 else ""
     if worst.waiver is not None:
         return f"{worst.scenario}, until {worst.waiver.until}{more}"

@@ -1,8 +1,8 @@
-"""Which failures the gate accepted, by whom and until when. Pure.
+"""Determines which failures the gate has waived, who approved each waiver, and when it expires.
 
-Takes the gate's log, its current decision and the overrides; gives waivers by commit and scenario. An override that was
-refused, has expired, is gone, or was revoked or edited since it was used gives no waiver. Nor does a log that was
-tampered with.
+The inputs are the gate log, the current decision and the overrides. The output is the waivers by commit and scenario. An
+override gives no waiver if it was rejected, has expired, was deleted, or was revoked or edited after its use. A log that was
+tampered with gives no waivers either.
 """
 
 from __future__ import annotations
@@ -21,11 +21,14 @@ from meshkit_chaos.report.escape import one_line
 Of = tuple[str, str]
 """A commit and a scenario."""
 _Item = tuple[str, object, tuple[str, ...]]
-"""An item of a decision: the scenario, a code, and the overrides that were used."""
+"""An item of a gate decision: the scenario, the result code, and the ids of the overrides that were used."""
 
 
 class Waiver(Struct, frozen=True, kw_only=True):
-    """``decided``: when the gate used the override, wall-clock ns. It had not seen later results."""
+    """An override that the gate used to accept a failure, prepared for display.
+
+    ``decided`` is when the gate used the override, in wall-clock nanoseconds. The waiver does not cover later results.
+    """
 
     id: str
     who: str
@@ -37,11 +40,12 @@ class Waiver(Struct, frozen=True, kw_only=True):
 
     @property
     def sentence(self) -> str:
+        """A sentence with the accepted value, the expiry time, the reason, the ticket and the approver."""
         return f"accepted {self.accepts} until {self.until}: {self.why} ({self.ticket}); {self.who}"
 
 
 class Waivers(Struct, frozen=True, kw_only=True):
-    """``in_force``: what is accepted now. ``ended``: why something is not accepted any more."""
+    """The waivers by commit and scenario: those ``in_force``, and the reason for each one that has ``ended``."""
 
     in_force: dict[Of, Waiver] = {}
     ended: dict[Of, str] = {}
@@ -51,17 +55,18 @@ NO_WAIVERS: Final = Waivers()
 
 
 class _Used(Struct, frozen=True, kw_only=True):
-    """The overrides that a decision needed for one scenario: digests by id."""
+    """The overrides that a gate decision needed for one scenario, as digests by id, with the time of the decision."""
 
     digests: dict[str, str]
     decided: int
 
 
 def waivers(chain: Chain | None, decision: Decision | None, overrides: Overrides, *, now: int) -> Waivers:
-    """``decision``: the current one, on the newest build. An override that it refuses gives no waiver, whatever the log says.
+    """Return the active and the ended waivers, from the gate log and the current decision on the newest build.
 
-    The refusal ``unprotected`` is ignored: it says only that the dashboard did not read the file from a protected branch. The
-    gate did, and the digest shows that the override is the same.
+    An override that the current decision rejects gives no waiver, whatever the log contains. The rejection reason
+    ``unprotected`` is ignored, because it only means that the dashboard did not read the file from a protected branch. The gate
+    did, and the digest shows that the override is the same.
     """
     used = _in_log(chain.entries) if chain is not None and not chain.problems else {}
     if decision is not None and (commit := decision.subject.get("commit", "")):
@@ -83,7 +88,7 @@ def waivers(chain: Chain | None, decision: Decision | None, overrides: Overrides
 
 
 def _in_log(entries: Iterable[LogEntry]) -> dict[Of, _Used]:
-    """What the last decision on each commit used."""
+    """Return the overrides that the last logged decision on each commit used, by commit and scenario."""
     found: dict[str, dict[Of, _Used]] = {}
     for entry in entries:
         subject = entry.body.get("subject")
@@ -94,6 +99,7 @@ def _in_log(entries: Iterable[LogEntry]) -> dict[Of, _Used]:
 
 
 def _used_in(entry: LogEntry) -> Iterator[tuple[str, _Used]]:
+    """Yield each scenario that a logged decision waived, with the overrides that it used."""
     items = [
         (str(item.get("scenario", "")), item.get("code"), _names(item.get("overrides"))) for item in entry.mappings("items")
     ]
@@ -102,12 +108,12 @@ def _used_in(entry: LogEntry) -> Iterator[tuple[str, _Used]]:
 
 
 def _names(several: object) -> tuple[str, ...]:
-    """Ids of overrides; none if the log has something else than a list."""
+    """Return a logged value as a tuple of override ids, which is empty if the value is not a list."""
     return tuple(map(str, several)) if isinstance(several, list | tuple) else ()
 
 
 def _used(items: Iterable[_Item], digests: Mapping[str, str], *, at: int) -> Iterator[tuple[str, _Used]]:
-    """Scenarios that met every requirement, at least one of them only by overrides."""
+    """Yield the scenarios that met every requirement but needed overrides for at least one, with those overrides."""
     by_scenario: dict[str, list[_Item]] = {}
     for one in items:
         by_scenario.setdefault(one[0], []).append(one)
@@ -130,7 +136,7 @@ def _waiver(entry: Override, used: _Used) -> Waiver:
 
 
 def _problem(found: Override | None, name: str, used: _Used, *, now: int, revoked: Mapping[str, str]) -> str:
-    """Why an override that was used is not valid any more; empty if it is."""
+    """Explain why an override that the gate used is no longer valid, or return an empty string if it still is."""
     accepted = f"the gate accepted it on {day(used.decided)} with the override {one_line(name)}"
     if name in revoked:
         return f"{accepted}, which was revoked by {one_line(revoked[name])}"

@@ -1,1 +1,1 @@
-"""The page of one run: its course, its findings, and what its members logged."""
+"""The dashboard page for one run: its timeline, its findings and the logs of its members."""

@@ -1,6 +1,7 @@
-"""The files that are kept of one run: its journal, its samples and its members' logs, each with its size and digest.
+"""Lists the stored files of one run, with sizes and digests: its journal, its samples and its members' logs.
 
-Reads the results while their evidence is unpacked. Follows no link, and lists only what a history keeps.
+The results are read while their evidence is unpacked. Symbolic links are not followed, and only files that a history stores are
+listed.
 """
 
 from __future__ import annotations
@@ -16,7 +17,10 @@ from meshkit_chaos.report.escape import one_line
 
 
 class EvidenceFile(Struct, frozen=True, kw_only=True):
-    """``digest``: SHA-256; if it stands for several files, where their digests are."""
+    """A stored file of a run, with its size and SHA-256 digest.
+
+    If the entry represents several files, ``digest`` explains where to find their digests.
+    """
 
     name: str
     bytes: int
@@ -24,7 +28,7 @@ class EvidenceFile(Struct, frozen=True, kw_only=True):
 
 
 def evidence_files_of(results: Results, run: str, logs: Logs | None) -> tuple[EvidenceFile, ...]:
-    """The files of a run; empty if it left none."""
+    """Return the journal, sample and log files of a run, or an empty tuple if it left no journal."""
     names = (verdict.run for verdict in results.verdict.runs)
     folder = next((folder for name, folder in zip(names, results.folders, strict=True) if name == run), None)
     if folder is None or not (folder / JOURNAL).is_file():
@@ -44,6 +48,7 @@ def evidence_files_of(results: Results, run: str, logs: Logs | None) -> tuple[Ev
 
 
 def _logs(logs: Logs | None, folder: str) -> list[EvidenceFile]:
+    """Return the member log files that are stored under a run's directory."""
     found = logs.data if logs is not None else {}
     return [
         EvidenceFile(name=one_line(name.removeprefix(f"{folder}/")), bytes=len(data), digest=digest(data))

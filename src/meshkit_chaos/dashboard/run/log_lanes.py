@@ -1,6 +1,7 @@
-"""Draws how much each member logged over the time of a run, in one lane for each member. Pure.
+"""An SVG chart of how much each member logged during a run, with one lane for each member.
 
-The height of a bar is the number of lines. A diamond marks errors and a triangle warnings, so that not only colour tells them.
+The height of a bar shows the number of lines. A diamond marks errors and a triangle marks warnings, so that colour is not the
+only cue.
 """
 
 from __future__ import annotations
@@ -21,9 +22,9 @@ from meshkit_chaos.report.escape import one_line
 from meshkit_chaos.report.plot import time_ticks
 
 MAX_LANES: Final = 24
-_BARS: Final = 1_600  # of all lanes together, so that the drawing stays small
+_BARS: Final = 1_600  # across all lanes, to keep the chart small
 _SIGNS: Final = 240
-_WIDE: Final = 10_000  # the inner coordinates of the bars, stretched to the drawing's width
+_WIDE: Final = 10_000  # bar coordinates, stretched to the chart's width
 _NAME: Final = 17
 _BODY: Final = 22
 _BAR: Final = 12
@@ -32,20 +33,24 @@ _SIGN: Final = {"error": "◆", "warning": "▲"}
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Lane:
-    """One member. ``lines``: the instant and the level of each line of its log."""
+    """One member's lane in the log chart. ``lines`` holds the time and the level of each log line."""
 
     member: str
     lines: tuple[tuple[int, Level], ...]
 
     @property
     def said(self) -> str:
+        """A summary of the numbers of log lines, errors and warnings."""
         levels = Counter(level for _, level in self.lines)
         bad = [counted(levels[name], name) for name in ("error", "warning") if levels[name]]
         return ", ".join([counted(len(self.lines), "line"), *bad])
 
 
 def lanes(several: Sequence[Lane], *, axis: TimeAxis, windows: Sequence[tuple[int, int]]) -> Markup:
-    """Draw the lanes; of very many, those with the most errors and warnings. ``windows``: spans in which a fault was active."""
+    """Draw the log volume of each member over time as SVG, shading the ``windows`` in which a fault was active.
+
+    If there are too many lanes, those with the most errors and warnings are drawn.
+    """
     shown = _worst(several)
     height = len(shown) * (_NAME + _BODY)
     columns, signs = (_share(all_of_it, len(shown)) for all_of_it in (_BARS, _SIGNS))
@@ -71,6 +76,7 @@ def lanes(several: Sequence[Lane], *, axis: TimeAxis, windows: Sequence[tuple[in
 
 
 def _worst(several: Sequence[Lane]) -> list[Lane]:
+    """Return at most ``MAX_LANES`` lanes in their original order, preferring those with more errors and warnings."""
     if len(several) <= MAX_LANES:
         return list(several)
     bad = {lane.member: Counter(level for _, level in lane.lines) for lane in several}
@@ -79,11 +85,12 @@ def _worst(several: Sequence[Lane]) -> list[Lane]:
 
 
 def _share(all_of_it: int, count: int) -> int:
-    """The number of bars or signs in each lane, if all lanes share ``all_of_it``."""
+    """Divide a total number of bars or symbols among the lanes, giving each between 1 and 240."""
     return min(max(all_of_it // max(count, 1), 1), 240)
 
 
 def _column(at: int, axis: TimeAxis, columns: int) -> int:
+    """Return the index of the column that contains a time, when the axis is divided into ``columns``."""
     return min(int(axis.at(at) * columns / 100), columns - 1)
 
 
@@ -92,13 +99,14 @@ def _counts(lane: Lane, axis: TimeAxis, columns: int) -> Counter[int]:
 
 
 def _bars(counts: Counter[int], *, columns: int, floor: float, most: int) -> str:
-    """Rectangles as one path, as high as the logarithm of how many lines there were."""
+    """Return the SVG path data for a lane's bars, whose heights are logarithmic in the number of lines."""
     wide = _WIDE / columns
     high = {column: max(2.0, _BAR * math.log1p(count) / math.log1p(most)) for column, count in counts.items()}
     return " ".join(f"M{column * wide:.0f} {floor}v{-high[column]:.1f}h{wide:.0f}V{floor}z" for column in sorted(high))
 
 
 def _stretched(path: str, *, height: float) -> Markup:
+    """Wrap the path of the bars in a nested SVG element that stretches to the full width of the chart."""
     bars = svg.element("path", d=path, class_="log-bar")
     box = f"0 0 {_WIDE} {max(height, 1):g}"
     return svg.element(
@@ -107,7 +115,7 @@ def _stretched(path: str, *, height: float) -> Markup:
 
 
 def _lane(lane: Lane, *, axis: TimeAxis, floor: float, signs: int) -> list[Markup]:
-    """The name, the floor, and a sign for the first of the worst lines in each part of the axis."""
+    """Draw a lane's name and baseline, and a symbol for the first most severe line in each section of the axis."""
     worst: dict[int, tuple[Level, int]] = {}
     for at, level in lane.lines:
         column = _column(at, axis, signs)

@@ -1,7 +1,7 @@
-"""Reads the log of one member, and places its lines on the clock of the run. Pure.
+"""Parses the log of one member, and aligns its lines with the clock of the run.
 
-A line without a time stamp belongs to the line before it. Lines before the first stamp have no place: ``at`` is None. For
-stamps without a time zone, the zone is guessed so that they fall into the run.
+A line without a timestamp is joined to the previous line. Lines before the first timestamp have no time, so their ``at`` is
+None. For timestamps without a time zone, the zone is inferred so that they fall within the run.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from typing import Final
 from meshkit_chaos.dashboard.run.log_stamps import Level, StampedLine, read_line
 
 _QUARTER: Final = 900 * 10**9
-_FARTHEST: Final = 56  # quarters of an hour: no zone is farther from UTC than 14 hours
+_FARTHEST: Final = 56  # no time zone is more than 14 hours from UTC
 _AIR: Final = 60 * 10**9
 _BINARY: Final = 0.1
 _CLIP: Final = 320
@@ -22,9 +22,9 @@ _MOST: Final = 200_000
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RunClock:
-    """``started``, ``ended``: the first and the last instant of the run on its own clock, in ns.
+    """The mapping from wall-clock time to the clock of a run, in nanoseconds.
 
-    ``wall``: the first in wall time.
+    ``started`` and ``ended`` are the run's first and last time on its own clock. ``wall`` is its start in wall-clock time.
     """
 
     started: int
@@ -32,12 +32,13 @@ class RunClock:
     wall: int
 
     def at(self, wall_ns: int) -> int:
+        """Convert a wall-clock time to the clock of the run, in nanoseconds."""
         return wall_ns - self.wall + self.started
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LogLine:
-    """``at``: on the clock of the run, in ns; None if the line has no place."""
+    """One line of a member's log. ``at`` is its time on the run's clock in nanoseconds, or None if unknown."""
 
     at: int | None
     level: Level
@@ -46,9 +47,10 @@ class LogLine:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MemberLog:
-    """``moved``: the guessed time zone of stamps without one, in ns from UTC.
+    """The parsed log of one member.
 
-    ``binary``: the file is no text, and was not read.
+    ``zone_offset`` is the inferred offset from UTC of timestamps without a time zone, in nanoseconds. ``binary`` is true if the
+    file is not text and was not parsed.
     """
 
     lines: tuple[LogLine, ...]
@@ -57,7 +59,7 @@ class MemberLog:
 
 
 def member_log(data: bytes, clock: RunClock) -> MemberLog:
-    """Read a log. Bytes that are not UTF-8 become replacement characters."""
+    """Parse a member's log and align it with the run's clock. Invalid UTF-8 becomes replacement characters."""
     if data.count(0) > _BINARY * len(data):
         return MemberLog(lines=(), binary=True)
     near = clock.wall + (clock.ended - clock.started)
@@ -68,7 +70,7 @@ def member_log(data: bytes, clock: RunClock) -> MemberLog:
 
 
 def _joined(read: Sequence[StampedLine]) -> list[StampedLine]:
-    """Append lines without a stamp to the line before. Before the first stamp they stay separate."""
+    """Append each line without a timestamp to the previous line. Lines before the first timestamp stay separate."""
     joined: list[StampedLine] = []
     for one in read:
         last = joined[-1] if joined else None
@@ -80,13 +82,17 @@ def _joined(read: Sequence[StampedLine]) -> list[StampedLine]:
 
 
 def _placed(one: StampedLine, clock: RunClock, moved: int) -> LogLine:
+    """Convert a line's timestamp to the run's clock and truncate its text.
+
+    ``zone_offset`` applies only to timestamps without a time zone.
+    """
     text = one.text if len(one.text) <= _CLIP else one.text[: _CLIP - 1] + "…"
     at = None if one.wall_ns is None else clock.at(one.wall_ns - (0 if one.zoned else moved))
     return LogLine(at=at, level=one.level, text=text)
 
 
 def _moved(stamps: Sequence[int], clock: RunClock) -> int:
-    """The time zone nearest to UTC in which the first and the last stamp fall into the run, in ns."""
+    """Return the UTC offset closest to zero that puts the first and last timestamp within the run, in nanoseconds."""
     if not stamps:
         return 0
     first = clock.wall - _AIR
@@ -94,6 +100,7 @@ def _moved(stamps: Sequence[int], clock: RunClock) -> int:
     ends = (stamps[0], stamps[-1])
 
     def fits(quarters: int) -> tuple[int, int, int]:
+        """Return a sort key that prefers UTC offsets that fit the run, and then offsets closer to UTC."""
         inside = sum(first <= stamp - quarters * _QUARTER <= last for stamp in ends)
         return -inside, abs(quarters), -quarters
 

@@ -1,8 +1,8 @@
-"""Reads the time stamp, the level and the text of a log line, in the formats that members write. Pure.
+"""Parses the timestamp, level and text of a log line in the formats that members commonly write.
 
-Knows RFC 3339 and similar stamps (also behind a process id, in brackets, as ``time=`` or ``ts=``), JSON lines (zap, zerolog,
-Serilog, logrus), klog, Redis, NATS, epochs in s, ms, µs and ns, and the .NET console's levels. An unknown stamp is None, never
-a guess. Lines may contain anything: none takes long or raises.
+Supported formats are RFC 3339 and similar timestamps (also after a process id, in brackets, or as ``time=`` or ``ts=``), JSON
+lines (zap, zerolog, Serilog, logrus), klog, Redis, NATS, epoch times in s, ms, µs and ns, and the levels of the .NET console
+logger. An unrecognized timestamp gives None and is never guessed. No input makes the parser slow or makes it raise.
 """
 
 from __future__ import annotations
@@ -53,12 +53,16 @@ _STAMP_KEYS: Final = ("ts", "time", "timestamp", "@timestamp", "@t", "Timestamp"
 _LEVEL_KEYS: Final = ("level", "lvl", "severity", "LogLevel", "@l", "Level", "loglevel")
 _TEXT_KEYS: Final = ("msg", "message", "Message", "@m", "@mt", "event")
 _ANSI: Final = re.compile(r"\x1b\[[0-9;]{0,20}m")
-_NEAR_START: Final = 60  # a level stands within so many characters behind the stamp
+_NEAR_START: Final = 60  # characters after the timestamp
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StampedLine:
-    """``wall_ns``: None if the line has no stamp. ``zoned``: the stamp has a time zone; without one it is read as UTC."""
+    """The timestamp, level and text of a log line.
+
+    ``wall_ns`` is None if the line has no timestamp. ``has_zone`` is false if the timestamp has no time zone and was read as
+    UTC.
+    """
 
     wall_ns: int | None
     zoned: bool
@@ -67,7 +71,10 @@ class StampedLine:
 
 
 def read_line(line: str, *, near: int) -> StampedLine:
-    """Read a line. ``near``: about when it was written (wall time in ns), for stamps without a year."""
+    """Parse the timestamp, level and text of a JSON or plain-text log line.
+
+    ``reference_ns`` is the approximate wall-clock time of the line, which supplies the year if the timestamp has none.
+    """
     plain = _ANSI.sub("", line[:_LONGEST])
     if plain.startswith("{"):
         found = _json(plain)
@@ -77,6 +84,7 @@ def read_line(line: str, *, near: int) -> StampedLine:
 
 
 def _text(line: str, *, near: int) -> StampedLine:
+    """Parse a plain-text log line that starts with an ISO, Redis, klog or epoch timestamp, or with none."""
     for form in (_ISO, _REDIS, _KLOG):
         found = form.match(line)
         wall = _wall(found.groupdict(), near=near) if found is not None else None
@@ -98,11 +106,16 @@ def _text(line: str, *, near: int) -> StampedLine:
 
 
 def _level(rest: str) -> Level:
+    """Return the log level named near the start of the text, or an empty string if there is none."""
     found = _WORD.search(rest[:_NEAR_START])
     return _LEVELS.get(found["w"].lower(), "") if found is not None else ""
 
 
 def _wall(parts: Mapping[str, str | None], *, near: int) -> int | None:
+    """Convert the regex groups of a timestamp to nanoseconds since the epoch, or None if the date is invalid.
+
+    A missing year is inferred from ``reference_ns``.
+    """
     year = parts.get("Y")
     month = parts["M"] or ""
     try:
@@ -127,17 +140,19 @@ _YEAR: Final = 366 * 86_400 * _SECOND
 
 
 def _year(near: int) -> int:
+    """Return the UTC calendar year of a time in nanoseconds since the epoch."""
     return (_EPOCH_START + timedelta(seconds=min(max(near // _SECOND, 0), 10**11))).year
 
 
 def _right_year(wall: int, *, near: int) -> int:
-    """Correct the year of a stamp without one, if it was written on the other side of New Year."""
+    """Shift a timestamp that had no year by one year, if it lies across New Year from the reference time."""
     if abs(wall - near) <= _YEAR // 2:
         return wall
     return wall + (365 * 86_400 * _SECOND if wall < near else -365 * 86_400 * _SECOND)
 
 
 def _zone(text: str | None) -> timedelta:
+    """Parse a time zone such as ``Z`` or ``+02:00`` into an offset. A missing zone means UTC."""
     if not text or text in ("Z", "UTC"):
         return timedelta()
     size = timedelta(hours=int(text[1:3]), minutes=int(text[-2:]))
@@ -145,13 +160,17 @@ def _zone(text: str | None) -> timedelta:
 
 
 def _of_epoch(digits: str) -> int | None:
-    """An epoch in s, ms, µs or ns, by its number of digits. None before 2001 and after 2100, as that is some other number."""
+    """Parse an epoch time in s, ms, µs or ns, depending on its number of digits, and return it in nanoseconds.
+
+    Return None for times before 2001 or from 2100 onwards, which are probably some other number.
+    """
     whole, _, part = digits.partition(".")
     wall = int(whole) * 10 ** (19 - len(whole)) + int(part.ljust(9, "0") if part else 0)
     return wall if _SECOND * 10**9 <= wall < 4_102_444_800 * _SECOND else None
 
 
 def _json(line: str) -> StampedLine | None:
+    """Parse a structured JSON log line, or return None if the line is not a JSON object."""
     try:
         fields = msgspec.json.decode(line)
     except (msgspec.MsgspecError, RecursionError, UnicodeError):
@@ -167,6 +186,7 @@ def _json(line: str) -> StampedLine | None:
 
 
 def _of_value(stamp: object) -> StampedLine:
+    """Parse a numeric or string timestamp from a JSON log line into a line with no level or text."""
     wall: int | None = None
     zoned = True
     if isinstance(stamp, int | float) and not isinstance(stamp, bool) and 10**9 <= stamp < 10**19:
@@ -179,4 +199,5 @@ def _of_value(stamp: object) -> StampedLine:
 
 
 def _short(value: object) -> str:
+    """Return a string unchanged, and any other value of a log field as compact JSON."""
     return value if isinstance(value, str) else msgspec.json.encode(value).decode()

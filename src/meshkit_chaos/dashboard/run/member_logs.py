@@ -1,7 +1,7 @@
-"""The logs of a run's members on its time line: a drawing, and the most important lines. Pure.
+"""Prepares the logs of a run's members for its page: a volume chart and the most important lines.
 
-The page has room for a limited number of lines. Errors, warnings and lines near faults come first, and a note says how many are
-left out. All texts come from members, and the template escapes them.
+The page holds a limited number of lines. Errors, warnings and lines near faults take priority, and a note reports how many
+lines are omitted. All text comes from the members, and the template escapes it.
 """
 
 from __future__ import annotations
@@ -27,14 +27,17 @@ from meshkit_chaos.report.run_drawings import axis_of
 
 MAX_LINES: Final = 2_000
 MAX_BYTES: Final = 140_000
-_ROW: Final = 110  # bytes of markup round the text of a line
+_ROW: Final = 110  # per line, excluding its text
 _UNPLACED: Final = 50
-_NEAR: Final = (-(10**9), 5 * 10**9)  # of a fault: a little before it, and what follows
+_NEAR: Final = (-(10**9), 5 * 10**9)  # from shortly before a fault to a while after
 _WORTH: Final = {"error": 3, "warning": 2, "info": 1, "": 1, "debug": 0}
 
 
 class LogRow(Struct, frozen=True, kw_only=True):
-    """``at``: seconds from the first injection. ``mark``: not a log line, but the start or end of a phase or a fault."""
+    """A row in the log table of a run. ``at`` is the time in seconds since the first injection.
+
+    ``mark`` is true if the row is not a log line, but the start or end of a phase or a fault.
+    """
 
     at: str
     when: str
@@ -45,7 +48,10 @@ class LogRow(Struct, frozen=True, kw_only=True):
 
 
 class RunLogs(Struct, frozen=True, kw_only=True):
-    """``unplaced``: lines without a time. ``notes``: sentences about what is not shown, and what was assumed."""
+    """The template values for the logs section of a run's page.
+
+    ``unplaced`` holds the lines without a timestamp. ``notes`` explain what is omitted and what was assumed.
+    """
 
     lanes: Markup
     members: tuple[str, ...]
@@ -57,13 +63,18 @@ class RunLogs(Struct, frozen=True, kw_only=True):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Said:
+    """A log line with its member and its time on the run's clock."""
+
     at: int
     member: str
     line: LogLine
 
 
 def run_logs(record: Record, logs: Logs, *, folder: str) -> RunLogs | None:
-    """``folder``: of the run, inside the results. None if no logs of its members are kept."""
+    """Build the log chart and the log table of a run, or return None if no member logs are stored.
+
+    ``folder`` is the run's directory, relative to the results.
+    """
     files = [one for one in logs.files if one.name.startswith(f"{folder}/logs/")]
     started = record.started
     if not files or started is None:
@@ -100,7 +111,7 @@ def run_logs(record: Record, logs: Logs, *, folder: str) -> RunLogs | None:
 
 
 def _instants(record: Record) -> tuple[int, ...]:
-    """When faults began and ended, in order."""
+    """Return the sorted times at which each injection and revert of the run started and finished."""
     return tuple(
         sorted(
             at
@@ -112,9 +123,10 @@ def _instants(record: Record) -> tuple[int, ...]:
 
 
 def _chosen(said: Sequence[_Said], instants: Sequence[int]) -> list[_Said]:
-    """The lines that fit on the page: errors and warnings first, and those near a fault."""
+    """Select the log lines that fit on the page, preferring errors, warnings and lines near a fault."""
 
     def worth(one: _Said) -> tuple[int, int]:
+        """Return a sort key that puts severe lines and lines near a fault first."""
         distance, near = _from_nearest(one.at, instants)
         return -(_WORTH[one.line.level] + 2 * near), distance
 
@@ -129,7 +141,7 @@ def _chosen(said: Sequence[_Said], instants: Sequence[int]) -> list[_Said]:
 
 
 def _from_nearest(at: int, instants: Sequence[int]) -> tuple[int, bool]:
-    """The distance to the nearest of ``instants`` (in order), and whether that is near."""
+    """Return the distance from a time to the nearest of the sorted ``fault_times``, and whether it is near a fault."""
     place = bisect_left(instants, at)
     distance = min((abs(at - one) for one in instants[max(0, place - 1) : place + 1]), default=0)
     before = bisect_right(instants, at - _NEAR[0]) - 1
@@ -137,10 +149,12 @@ def _from_nearest(at: int, instants: Sequence[int]) -> tuple[int, bool]:
 
 
 def _rows(chosen: Iterable[_Said], axis: TimeAxis) -> list[tuple[tuple[int, int], LogRow]]:
+    """Build a table row for each log line, paired with its chronological sort key."""
     return [((one.at, 1), _row(one.at, one.member, one.line, axis)) for one in chosen]
 
 
 def _row(at: int | None, member: str, line: LogLine, axis: TimeAxis) -> LogRow:
+    """Build the table row for one log line. ``at`` is None for a line without a timestamp."""
     return LogRow(
         at="" if at is None else _seconds(at, axis),
         when="" if at is None else since_zero(at, axis.zero),
@@ -151,7 +165,10 @@ def _row(at: int | None, member: str, line: LogLine, axis: TimeAxis) -> LogRow:
 
 
 def _marks(record: Record, axis: TimeAxis) -> list[tuple[tuple[int, int], LogRow]]:
-    """Phases and faults as rows between the lines. At the same instant they come before log lines."""
+    """Build table rows, with sort keys, for the start of each phase and for each injection and revert.
+
+    These rows sort before log lines with the same time.
+    """
     marks = [(span.start, f"phase {span.phase}") for span in phase_spans(record)]
     for window in fault_windows(record):
         name = f"{window.fault} {members_text(window.members)}"
@@ -167,16 +184,19 @@ def _marks(record: Record, axis: TimeAxis) -> list[tuple[tuple[int, int], LogRow
 
 
 def _seconds(at: int, axis: TimeAxis) -> str:
+    """Format a time as seconds since the zero of the axis, with three decimals."""
     return f"{(at - axis.zero) / 1e9:.3f}"
 
 
 def _shown(shown: int, of: int) -> str:
+    """Describe how many of the log lines are shown."""
     if shown == of:
         return f"all {counted(of, 'line')}"
     return f"{shown} of {of} lines; errors, warnings and lines near a fault are chosen first"
 
 
 def _unplaced_note(count: int) -> tuple[str, ...]:
+    """Return a note about the number of lines without a timestamp, or no note if there are none."""
     if not count:
         return ()
     rest = f"; the first {_UNPLACED} are shown" if count > _UNPLACED else ""
@@ -184,6 +204,7 @@ def _unplaced_note(count: int) -> tuple[str, ...]:
 
 
 def _notes(files: Sequence[KeptFile], read: Mapping[str, MemberLog], of_file: Mapping[str, KeptFile]) -> list[str]:
+    """Return notes about log files that are unavailable, truncated or binary, or whose time zone was inferred."""
     notes = [
         f"{listed(_name(one) for one in files if one.why == why)}: not available, because {why}"
         for why in dict.fromkeys(one.why for one in files if one.why)
@@ -207,4 +228,5 @@ def _notes(files: Sequence[KeptFile], read: Mapping[str, MemberLog], of_file: Ma
 
 
 def _name(one: KeptFile) -> str:
+    """Return the name of a log file relative to the run's ``logs`` directory."""
     return one_line(one.name.partition("/logs/")[2])

@@ -1,6 +1,6 @@
-"""The page of one run with its course, findings, journal and logs, and the page of runs in progress. Pure.
+"""The page of one run, with its timeline, findings, journal and logs, and the page of runs in progress.
 
-The course and the findings look as in the report. Readers can also try another limit on each measured time.
+The timeline and the findings look the same as in the report. Readers can also try another limit for each measured time.
 """
 
 from __future__ import annotations
@@ -26,9 +26,10 @@ from meshkit_chaos.report.view import RunView, run_views
 
 
 class TimedObjective(Struct, frozen=True, kw_only=True):
-    """An objective with a time, for trying another limit. ``lo``, ``hi``, ``limit``: seconds; ``hi`` empty: no upper bound.
+    """An objective with a measured time, for the form that tries another limit.
 
-    ``took``: the interval as people read it.
+    ``lo``, ``hi`` and ``limit`` are in seconds, and ``hi`` is empty if there is no upper bound. ``took`` is the interval and
+    ``said`` the limit, formatted for display.
     """
 
     name: str
@@ -40,9 +41,10 @@ class TimedObjective(Struct, frozen=True, kw_only=True):
 
 
 class RunPage(Struct, frozen=True, kw_only=True):
-    """``view`` None: the evidence is not available, and ``missing`` says why. ``no_logs``: the reason if there are no logs.
+    """The template values for the page of one run.
 
-    ``kept``: the files of the run. ``timed``: objectives with a time.
+    ``view`` is None if the evidence is unavailable, and ``missing`` then gives the reason. ``no_logs`` is the reason if there
+    are no logs. ``kept`` lists the run's stored files, and ``timed`` its objectives with a measured time.
     """
 
     run: str
@@ -73,7 +75,11 @@ def run_page(
     no_logs: str = "",
     kept: tuple[EvidenceFile, ...] = (),
 ) -> RunPage:
-    """``results``: of the run's invocation, while its evidence is unpacked; ``logs``: of all members of that invocation."""
+    """Build the values for the page of one run.
+
+    ``results`` belong to the run's invocation, whose evidence must still be unpacked. ``logs`` holds the logs of all members in
+    that invocation. ``missing`` and ``no_logs`` give the reason if either is unavailable.
+    """
     found = _found(results, run.run) if results is not None else None
     return RunPage(
         run=run.run,
@@ -106,7 +112,7 @@ def run_page(
 
 
 def _found(results: Results, run: str) -> tuple[Results, Record, str, Verdict] | None:
-    """The record of a run, its folder inside the results, and its verdict."""
+    """Return the results with a run's record, relative directory and verdict, or None if the run has no record."""
     every = zip(results.records, results.folders, results.verdict.runs, strict=True)
     return next(
         (
@@ -119,6 +125,7 @@ def _found(results: Results, run: str) -> tuple[Results, Record, str, Verdict] |
 
 
 def _view(results: Results, record: Record, folder: str, verdict: Verdict) -> RunView:
+    """Build the same view of one run that the HTML report shows."""
     del folder
     alone = structs.replace(results.verdict, runs=(verdict,))
     report = InvocationReport(invocation=alone, runs=(run_report(record, verdict),), file=results.started.file)
@@ -126,16 +133,19 @@ def _view(results: Results, record: Record, folder: str, verdict: Verdict) -> Ru
 
 
 def _seconds(ns: int) -> str:
+    """Format nanoseconds as a decimal number of seconds, without trailing zeros or a unit."""
     return f"{ns / 1e9:.9f}".rstrip("0").rstrip(".")
 
 
 def _took(lo: int, hi: int | None) -> str:
+    """Format an interval of nanoseconds in seconds. If ``hi`` is None, the text ends in "or more"."""
     if hi is None:
         return f"{lo / 1e9:.3g} s or more"
     return f"{lo / 1e9:.3f}–{hi / 1e9:.3f} s"
 
 
 def run_text(sources: Sources, here: str, name: str, parameters: Mapping[str, str]) -> str | None:
+    """Render the page of the run with the id ``name`` as HTML, or return None if it does not exist."""
     del parameters
     invocation = sources.reader.invocation_of_run(name)
     found = sources.reader.invocation(invocation) if invocation is not None else None
@@ -154,7 +164,10 @@ def run_page_text(
     missing: str,
     said: tuple[Logs | None, str],
 ) -> str:
-    """The page of a run. ``missing``: the reason if there are no results; ``said``: logs, or the reason if there are none."""
+    """Render the page of a run as HTML, from evidence and logs that are already loaded.
+
+    ``missing`` is the reason if ``results`` is None. ``member_logs`` holds the logs, and the reason if there are none.
+    """
     result, run = which
     kept = evidence_files_of(results, run.run, said[0]) if results is not None else ()
     made = run_page(result, run, results, here=here, missing=missing, logs=said[0], no_logs=said[1], kept=kept)
@@ -166,7 +179,7 @@ def run_page_text(
 
 
 def run_texts(sources: Sources, found: InvocationResults, *, drawn: bool) -> Iterator[tuple[str, str]]:
-    """The pages of all runs of an invocation. Unpacks the evidence only once."""
+    """Yield the path and HTML of the page of every run in an invocation, unpacking the evidence only once."""
     with sources.opened(found[0].invocation, wanted=drawn) as (results, missing):
         said = sources.member_logs(found[0].invocation) if results is not None else (None, "")
         for one in found[1]:
@@ -176,5 +189,6 @@ def run_texts(sources: Sources, found: InvocationResults, *, drawn: bool) -> Ite
 
 
 def live_text(sources: Sources, here: str, runs: tuple[RunInProgress, ...]) -> str:
+    """Render the page of the runs in progress as HTML."""
     grid_link = paths.relative(paths.GRID, here=here)
     return sources.page("live.html.j2", here=here, title="In progress", runs=runs, stream=paths.LIVE_STREAM, grid=grid_link)

@@ -1,7 +1,7 @@
-"""Judges a recorded run again with another limit. The answer is not stored.
+"""Re-evaluates a recorded run with a different limit, without storing the result.
 
-Raises UsageError for an objective that the run does not have or that has no limit. The judge marks the answer as a what-if, so
-it can enter no history and no gate.
+Raises UsageError if the run does not have the objective, or if the objective has no limit. The verdict is marked as a what-if,
+so neither a history nor the gate accepts it.
 """
 
 from __future__ import annotations
@@ -17,11 +17,15 @@ from meshkit_chaos.judge.verdict import Finding, VerdictName
 from meshkit_chaos.slo import Duration
 
 MAX_LIMIT: Final = 366 * 24 * 3600 * 10**9
-"""The largest limit: a year."""
+"""The largest accepted limit, in nanoseconds: one year."""
 
 
 class WhatIfAnswer(Struct, frozen=True, kw_only=True):
-    """``verdict``: of the whole run by that limit. ``finding``: of the objective. ``recorded``: what the run really got."""
+    """The result of re-evaluating a run with a different limit for one objective.
+
+    ``verdict`` is the verdict of the whole run with that limit, and ``recorded`` is the run's actual verdict. ``finding`` is
+    the objective's new finding.
+    """
 
     run: str
     scenario: str
@@ -34,7 +38,10 @@ class WhatIfAnswer(Struct, frozen=True, kw_only=True):
 
 
 def what_if(results: Results, run: str, *, objective: str, within: Duration) -> WhatIfAnswer | None:
-    """The verdict with the limit ``within`` for an objective; None if the run left no record. Raises UsageError."""
+    """Re-evaluate a run with the limit ``within`` for one objective, or return None if the run left no record.
+
+    Raises UsageError if the objective does not exist or has no limit.
+    """
     both = zip(results.records, results.verdict.runs, strict=True)
     found = next(((record, verdict) for record, verdict in both if verdict.run == run), None)
     if found is None:

@@ -1,1 +1,1 @@
-"""The page of one scenario: its results, its times, and what happened to it."""
+"""The dashboard page for one scenario: its results, its recovery times and related events."""

@@ -1,7 +1,7 @@
-"""The statistical power of the gate: how likely it would notice a regression of a scenario, with today's number of runs. Pure.
+"""Estimates the gate's statistical power: how likely it is to detect a regression with the current runs.
 
-Uses the gate's own comparison, with the runs that it would take as its baseline. A slower build is simulated by making the
-times of those runs longer.
+The estimate uses the gate's own comparison, and the runs that the gate would use as its baseline. A slower build is simulated
+by scaling up the times of those runs.
 """
 
 from __future__ import annotations
@@ -23,26 +23,32 @@ from meshkit_chaos.judge.phrases import counted, say_share
 from meshkit_chaos.slo import Ratio
 
 SLOWER: Final = ((1.5, "a 50 % slowdown"), (2.0, "a 100 % slowdown"))
-"""Regressions of times: the factor, and its name."""
+"""The simulated slowdowns, each as a factor and a description."""
 RUNS: Final = (2, 3, 5, 8)
-"""Numbers of runs that are tried to find one that is enough."""
+"""The numbers of runs that are tried in order to find one with enough power."""
 ENOUGH: Final = 0.8
-"""Power from which the gate is said to see a regression."""
+"""The power from which the gate is described as detecting a regression."""
 _BLIND: Final = 0.05
-"""Power below which it is said not to see it."""
+"""The power below which the gate is described as unable to detect a regression."""
 
 Samples = Sequence[tuple[str, ObjectiveSample]]
 
 
 class RegressionPower(Struct, frozen=True, kw_only=True):
-    """The power for one kind of regression. ``today``: with today's runs; ``sentence``: also how many runs would be enough."""
+    """The gate's statistical power to detect one kind of regression.
+
+    ``today`` is the power with the current number of runs. ``sentence`` describes it, and how many runs would be enough.
+    """
 
     sentence: str
     today: float
 
 
 class GatePower(Struct, frozen=True, kw_only=True):
-    """``sentence``: what is compared, or why nothing is. ``regressions``: the power for each kind."""
+    """The gate's statistical power for one objective, for each kind of regression.
+
+    ``sentence`` describes what is compared, or why nothing is.
+    """
 
     sentence: str
     regressions: tuple[RegressionPower, ...] = ()
@@ -57,9 +63,10 @@ def gate_power(
     newest: PastScenario | None = None,
     branch: str = "",
 ) -> GatePower:
-    """The power for one objective. ``results``: of one scenario, newest first, including those that people set aside.
+    """Estimate how likely the gate is to detect a regression in one objective of a scenario.
 
-    ``newest``: a result of the build that the gate decides on; None: the first one. ``branch``: its name, if there are others.
+    ``results`` are the scenario's results, newest first, including those marked invalid. ``newest`` is a result of the build
+    that the gate decides on, and defaults to the first result. ``branch`` names its branch if there are other branches.
     """
     if policy is None:
         return GatePower(sentence="No policy was given (--policy), so the gate's ability to detect regressions is unknown.")
@@ -90,17 +97,19 @@ def gate_power(
 
 
 def _compared(policy: Policy, newest: PastScenario) -> bool:
+    """Return whether the policy compares the scenario of this result with earlier releases."""
     return policy.regression is not None and any(
         one.regression and newest.scenario in selected(one, [newest]) for one in policy.requirements
     )
 
 
 def _build(one: PastScenario) -> object:
+    """Return a value that identifies the build of a result: its commit, or else its whole subject."""
     return one.subject.get("commit") or one.subject
 
 
 def _may_be_baseline(one: PastScenario, newest: PastScenario, rules: Regression, *, now: int) -> bool:
-    """Whether the gate would use a result for its baseline."""
+    """Return whether the gate would include a result in the baseline for the ``newest`` build."""
     baseline = rules.baseline
     before = now - baseline.lag.ns if baseline.until is None else min(baseline.until, now - baseline.lag.ns)
     fits = baseline.subject.items() <= one.subject.items()
@@ -108,7 +117,10 @@ def _may_be_baseline(one: PastScenario, newest: PastScenario, rules: Regression,
 
 
 def _seen(objective: str, runs: int, samples: Samples, rules: Regression) -> list[RegressionPower]:
-    """The power for each kind of regression, against the release that shows it best: being worse than one is enough."""
+    """Estimate the gate's power to detect each simulated slowdown, and an increased failure rate.
+
+    Each estimate uses the baseline release with the highest power, because being worse than one release is enough.
+    """
     found = []
     if any(len(old.times) >= rules.baseline.at_least for _, old in samples):
         for factor, name in SLOWER:
@@ -119,6 +131,10 @@ def _seen(objective: str, runs: int, samples: Samples, rules: Regression) -> lis
 
 
 def _said(what: str, runs: int, power: Callable[[int], float]) -> RegressionPower:
+    """Describe the gate's power to detect a regression with ``runs`` runs, and how many runs would be enough.
+
+    ``power`` returns the statistical power for a number of runs.
+    """
     today = power(runs)
     with_today = f"with {counted(runs, 'run')}"
     if today >= ENOUGH:
@@ -136,7 +152,7 @@ def _said(what: str, runs: int, power: Callable[[int], float]) -> RegressionPowe
 
 
 def _power_of_times(objective: str, runs: int, *, factor: float, samples: Samples, rules: Regression) -> float:
-    """The power to notice a build that is slower by a factor, against the release that shows it best."""
+    """Return the power to detect a build that is slower by ``factor``, against the most sensitive baseline release."""
     return max(
         _power(objective, runs, samples, _slower(rules, _surely_slower(old.times, factor)), release=name)
         for name, old in samples
@@ -145,13 +161,14 @@ def _power_of_times(objective: str, runs: int, *, factor: float, samples: Sample
 
 
 def _slower(rules: Regression, share: float) -> Regression:
+    """Return the regression rules with an alternative hypothesis in which ``share`` of the run pairs are slower."""
     return structs.replace(rules, alternative=structs.replace(rules.alternative, slower=Ratio(share)))
 
 
 def _surely_slower(times: Sequence[Span], factor: float) -> float:
-    """The share of pairs in which a run that is slower by a factor is surely slower than an earlier one, rounded down.
+    """Return the share of pairs in which a time scaled by ``factor`` is certainly longer than an original time.
 
-    Never 100 %: n runs can show at most n / (n + 1).
+    The share is rounded down and is never 100 %, because n runs can show at most n / (n + 1).
     """
     slow = [Span(int(one.lo * factor), None if one.hi is None else int(one.hi * factor)) for one in times]
     share = min(sure_wins(times, slow) / (len(times) ** 2), len(times) / (len(times) + 1))
@@ -159,10 +176,10 @@ def _surely_slower(times: Sequence[Span], factor: float) -> float:
 
 
 def _power(objective: str, runs: int, samples: Samples, rules: Regression, *, release: str = "") -> float:
-    """The power by the gate's own comparison: for times against one release, or for failures if no release is given."""
+    """Return the power of the gate's own comparison: of times against ``release``, or of failures if that is empty."""
     if not runs:
         return 0.0
-    # The other releases stay, as they share in the level; their times would only be reckoned with in vain.
+    # Keep the other releases, which share the significance level, but drop their times to save computation.
     asked = [(name, old if name == release else structs.replace(old, times=())) for name, old in samples]
     new = ObjectiveSample(runs=runs, failures=0, times=(Span(0, 1),) * runs if release else ())
     comparisons = compare_samples(objective, new=new, earlier=asked, rules=rules)

@@ -1,6 +1,7 @@
-"""The page of a scenario, and the pages behind it that list its older results.
+"""The page of a scenario, and the additional pages that list its older results.
 
-A page of older results ends at an instant (nanoseconds since the epoch); results of one instant stay together on one page.
+Each page of older results ends at a timestamp, in nanoseconds since the epoch. Results with the same timestamp stay on one
+page.
 """
 
 from __future__ import annotations
@@ -21,10 +22,11 @@ from meshkit_chaos.history.model import Ask, PastScenario
 from meshkit_chaos.judge.verdict import VerdictName
 
 OLDER_PER_PAGE: Final = 200
-"""Results on a page of older ones."""
+"""The number of results on each page of older results."""
 
 
 def scenario_text(sources: Sources, here: str, name: str, parameters: Mapping[str, str]) -> str | None:
+    """Render the page of the scenario ``name`` as HTML, or return None if it has no results."""
     del parameters
     results = sources.reader.results(Ask(scenarios=(name,), newest=SCENARIO_RESULTS, invalidated=True))
     if not results:
@@ -37,7 +39,7 @@ def scenario_text(sources: Sources, here: str, name: str, parameters: Mapping[st
 
 
 def scenario_context(sources: Sources) -> ScenarioContext:
-    """What the page needs besides the results, which is the same for every scenario."""
+    """Load the data that every scenario page needs besides the scenario's own results."""
     return ScenarioContext(
         now=sources.clock.wall_ns(),
         fresh=sources.max_age(),
@@ -50,6 +52,8 @@ def scenario_context(sources: Sources) -> ScenarioContext:
 
 
 class OlderRow(Struct, frozen=True, kw_only=True):
+    """A table row for one result on a page of a scenario's older results."""
+
     when: str
     href: str
     verdict: VerdictName
@@ -60,7 +64,7 @@ class OlderRow(Struct, frozen=True, kw_only=True):
 
 
 class OlderPage(Struct, frozen=True, kw_only=True):
-    """``older``: the link to the next page; empty on the last one."""
+    """The template values for a page of older results. ``older`` links to the next page, and is empty on the last."""
 
     scenario: str
     title: str
@@ -70,9 +74,9 @@ class OlderPage(Struct, frozen=True, kw_only=True):
 
 
 def older_link(shown: Sequence[PastScenario], *, room: int, here: str) -> str:
-    """The link to results older than those ``shown`` (newest first); empty if fewer than ``room`` were found.
+    """Return the link to results older than those ``shown`` (newest first). Empty if the page is not full.
 
-    The last result may be on both pages, because others may have the same instant.
+    The last result may appear on both pages, because other results may have the same timestamp.
     """
     if len(shown) < room:
         return ""
@@ -80,14 +84,14 @@ def older_link(shown: Sequence[PastScenario], *, room: int, here: str) -> str:
 
 
 def older_text(sources: Sources, here: str, name: str, parameters: Mapping[str, str]) -> str | None:
-    """A page of older results. ``name``: of the file in the folder ``older``."""
+    """Render the page with this file name in the ``older`` directory, or return None if there is none."""
     del parameters
     asked = paths.named_older(name)
     return None if asked is None else _text(sources, here, *asked)[0]
 
 
 def older_results_pages(sources: Sources, scenario: str, *, room: int) -> Iterator[tuple[str, str]]:
-    """The path and the text of every page with older results of a scenario."""
+    """Yield the path and HTML of every page of a scenario's results beyond the newest ``page_size``."""
     shown = sources.reader.results(Ask(scenarios=(scenario,), newest=room, invalidated=True))
     before = shown[-1].at + 1 if len(shown) == room else None
     while before is not None:
@@ -98,7 +102,10 @@ def older_results_pages(sources: Sources, scenario: str, *, room: int) -> Iterat
 
 
 def _text(sources: Sources, here: str, scenario: str, before: int) -> tuple[str | None, int | None]:
-    """The page, and the instant at which the next one ends; None for what does not exist."""
+    """Render the page of a scenario's results before a timestamp, and return it with the next page's timestamp.
+
+    Either value is None if that page does not exist.
+    """
     found = sources.reader.results(Ask(scenarios=(scenario,), before=before, newest=OLDER_PER_PAGE + 1, invalidated=True))
     if not found:
         return None, None
@@ -115,6 +122,10 @@ def _text(sources: Sources, here: str, scenario: str, before: int) -> tuple[str 
 
 
 def _cut(found: Sequence[PastScenario]) -> tuple[Sequence[PastScenario], int | None]:
+    """Return the results that fit on one page, and the timestamp for the next page, or None on the last page.
+
+    Results with the same timestamp are kept together where possible.
+    """
     if len(found) <= OLDER_PER_PAGE:
         return found, None
     left = found[-1].at
@@ -123,6 +134,7 @@ def _cut(found: Sequence[PastScenario]) -> tuple[Sequence[PastScenario], int | N
 
 
 def _row(one: PastScenario, *, here: str) -> OlderRow:
+    """Build the table row for one older result."""
     return OlderRow(
         when=minute(one.at),
         href=paths.relative(paths.invocation(one.invocation), here=here) + "#" + paths.anchor(one.scenario),

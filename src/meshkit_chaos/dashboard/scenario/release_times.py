@@ -1,7 +1,7 @@
-"""The times of an objective in each release: a small drawing, the median, the worst time and the failure rate. Pure.
+"""The times of an objective in each release: a strip chart, the median, the worst time and the failure rate.
 
-All drawings have the same scale. Failing runs have a lane of their own at the bottom, so that not only their colour tells them
-apart. A time without an upper bound reaches the right edge.
+All charts have the same scale. Failed runs have their own lane at the bottom, so that colour is not the only cue. A time
+without an upper bound extends to the right edge.
 """
 
 from __future__ import annotations
@@ -24,16 +24,19 @@ from meshkit_chaos.report.axis import ValueAxis, nice_step, nice_ticks, tick_lab
 
 KEYS: Final = ("version", "branch")
 MAX_RELEASES: Final = 6
-"""Newest releases that are shown."""
+"""The number of newest releases that are shown."""
 _DRAWN: Final = 120
-"""Newest runs of a release in its drawing. The numbers are of all runs."""
+"""The number of newest runs in a release's chart. The statistics cover all runs."""
 _HEIGHT: Final = 34.0
 _LANES, _LANE, _FAILED = 4, 5.0, 24.0
 _SECOND: Final = 1e9
 
 
 class ReleaseTimes(Struct, frozen=True, kw_only=True):
-    """One release. ``runs``: the number of runs that passed or failed. Median and worst time are of those with a time."""
+    """The recovery time statistics and the strip chart of one release.
+
+    ``runs`` is the number of runs that passed or failed. ``median`` and ``worst`` cover the runs with a measured time.
+    """
 
     release: str
     when: str
@@ -45,18 +48,24 @@ class ReleaseTimes(Struct, frozen=True, kw_only=True):
 
 
 def key_of_releases(results: Sequence[PastScenario], policy: Policy | None) -> str:
-    """The key that tells releases apart: the policy's, else the first usual one that a subject has; empty if none has any."""
+    """Return the subject key that identifies releases: the policy's key, or else ``version`` or ``branch``.
+
+    Only a key that some result has is chosen. Return an empty string if there is none.
+    """
     wanted = policy.regression.baseline.releases_by if policy is not None and policy.regression is not None else ""
     return next((key for key in (wanted, *KEYS) if key and any(key in one.subject for one in results)), "")
 
 
 def release_names(runs: Sequence[RunOfResult], key: str) -> dict[str, str]:
-    """The release of each invocation that names one."""
+    """Map each invocation whose subject contains ``key`` to the name of its release."""
     return {result.invocation: result.subject[key] for result, _ in runs if key in result.subject}
 
 
 def release_times(times: Sequence[TimedRun], *, along: Sequence[TimedRun] = ()) -> tuple[ReleaseTimes, ...]:
-    """One row for each release, newest first. ``times``: oldest first. ``along``: all times that share the scale."""
+    """Summarize the times of each release, newest release first. ``times`` must be sorted oldest first.
+
+    ``scale_times`` holds all times that share the scale of the charts.
+    """
     grouped: dict[str, list[TimedRun]] = {}
     for one in reversed(times):
         if one.counts and one.release:
@@ -66,7 +75,7 @@ def release_times(times: Sequence[TimedRun], *, along: Sequence[TimedRun] = ()) 
 
 
 def scale(times: Sequence[TimedRun]) -> Markup:
-    """The axis below the drawings."""
+    """Draw the labelled time axis that appears below the strip charts."""
     axis = _axis(times)
     step = nice_step(axis.high, wanted=5)
     ticks = [
@@ -83,12 +92,13 @@ def scale(times: Sequence[TimedRun]) -> Markup:
 
 
 def _axis(times: Sequence[TimedRun]) -> ValueAxis:
-    """The common scale, from left to right in percent."""
+    """Build the horizontal axis that the strip charts share, which maps seconds to a percentage of the width."""
     ends = [end / _SECOND for one in times for end in (one.lo, one.hi, one.limit) if end is not None]
     return ValueAxis(low=0.0, high=value_axis((0.0, *ends), top=0, bottom=1).high, top=100.0, bottom=0.0)
 
 
 def _strip(name: str, ones: Sequence[TimedRun], axis: ValueAxis) -> ReleaseTimes:
+    """Compute the median, worst time and failure rate of one release, and draw its strip chart."""
     decided = [one.verdict for one in ones if one.verdict in ("pass", "fail")]
     spans = [Span(one.lo, one.hi) for one in ones if one.lo is not None]
     failed = decided.count("fail")
@@ -105,6 +115,7 @@ def _strip(name: str, ones: Sequence[TimedRun], axis: ValueAxis) -> ReleaseTimes
 
 
 def _middle(spans: Sequence[Span]) -> tuple[float, float]:
+    """Return the lower and the upper bound of the median of the time intervals."""
     return median(spans, upper=False), median(spans, upper=True)
 
 
@@ -115,6 +126,7 @@ def _median(spans: Sequence[Span]) -> str:
 
 
 def _worst(spans: Sequence[Span]) -> str:
+    """Format the slowest of the time intervals, or return "none measured" if there are none."""
     if not spans:
         return "none measured"
     slowest = max(spans, key=lambda one: (one.hi is None, one.lo if one.hi is None else one.hi))
@@ -122,6 +134,7 @@ def _worst(spans: Sequence[Span]) -> str:
 
 
 def _drawing(name: str, ones: Sequence[TimedRun], spans: Sequence[Span], axis: ValueAxis) -> Markup:
+    """Draw the times of one release's runs as an SVG strip chart, with the limit and the median."""
     parts = [svg.horizontal(0, 100, y=_HEIGHT - 1, class_="grid")]
     for index, one in enumerate(ones[:_DRAWN]):
         if one.lo is None:

@@ -1,4 +1,7 @@
-"""The table of a scenario's results. Long series of plain passes are folded, so that everything else is seen. Pure."""
+"""Builds the table of a scenario's results.
+
+Long series of plain passes are collapsed so that problems stand out.
+"""
 
 from __future__ import annotations
 
@@ -17,21 +20,27 @@ from meshkit_chaos.judge.phrases import counted, say_time
 from meshkit_chaos.judge.verdict import VerdictName
 
 RUNS_LINKED: Final = 4
-"""Runs of a result with a link of their own, failing ones first. The page of the invocation has all."""
+"""The number of runs per result that get their own link, failed runs first.
+
+The invocation's page lists all runs.
+"""
 LEAST_FOLDED: Final = 4
-"""Minimum number of passes in a row that are folded."""
+"""The minimum number of consecutive passes that are collapsed."""
 
 
 class RunLink(Struct, frozen=True, kw_only=True):
+    """A link to the page of a run, with the run's number and verdict."""
+
     number: int
     verdict: VerdictName
     href: str
 
 
 class ResultRow(Struct, frozen=True, kw_only=True):
-    """``beside``: a link that compares a failed run with the last pass, which needs a server; may be empty.
+    """A table row for one result of a scenario.
 
-    ``further``: the number of runs without a link. ``branch``: only if the page is about another one.
+    ``beside`` is an optional link, which needs a server, that compares a failed run with the last pass. ``further`` is the
+    number of runs without a link. ``branch`` is set only if it differs from the page's branch.
     """
 
     when: str
@@ -50,14 +59,18 @@ class ResultRow(Struct, frozen=True, kw_only=True):
 
 
 class RowGroup(Struct, frozen=True, kw_only=True):
-    """``folded``: the line that the rows are folded behind; empty if they are shown."""
+    """Consecutive result rows. ``folded`` is the summary line if they are collapsed, and empty if they are shown."""
 
     rows: tuple[ResultRow, ...]
     folded: str = ""
 
 
 def result_rows(results: Sequence[PastScenario], *, here: str, branch: str = "") -> tuple[RowGroup, ...]:
-    """``results``: newest first, including those that people set aside. ``branch``: of the page; rows of others name theirs."""
+    """Build the table rows for a scenario's results, collapsing long series of plain passes.
+
+    ``results`` are sorted newest first and include those marked invalid. ``branch`` is the page's branch, and rows from other
+    branches name their own.
+    """
     found: list[RowGroup] = []
     passed = _last_passes(results)
     for plain, group in groupby(results, key=is_plain):
@@ -73,22 +86,24 @@ def result_rows(results: Sequence[PastScenario], *, here: str, branch: str = "")
 
 
 def is_plain(one: PastScenario) -> bool:
-    """Whether it is a pass without any failed run, left a clean environment, and nobody set it aside."""
+    """Return whether a result is a valid pass in which every run passed and the environment was left clean."""
     good = one.verdict == "pass" and one.environment == "clean" and not one.flaky
     return good and one.counts and all(run.verdict == "pass" for run in one.runs)
 
 
 def _passes(rows: Sequence[ResultRow]) -> str:
+    """Describe the number of collapsed passes, and how many of them are on other branches."""
     others = sum(bool(one.branch) for one in rows)
     return f"{len(rows)} passes" + (f" ({others} of them on other branches)" if others else "")
 
 
 def result_link(one: PastScenario, *, here: str) -> str:
-    """The link to a result on the page of its invocation."""
+    """Return a relative link to a result on the page of its invocation."""
     return paths.relative(paths.invocation(one.invocation), here=here) + "#" + paths.anchor(one.scenario)
 
 
 def _row(one: PastScenario, passed: str, *, here: str, branch: str) -> ResultRow:
+    """Build the table row for one result. ``last_pass`` is the id of the last earlier passing run, or empty."""
     own = branch_words(one.subject)
     return ResultRow(
         when=minute(one.at),
@@ -111,7 +126,7 @@ def _row(one: PastScenario, passed: str, *, here: str, branch: str) -> ResultRow
 
 
 def _last_passes(results: Sequence[PastScenario]) -> dict[str, str]:
-    """For each invocation, a run of the last earlier pass on the same branch."""
+    """Map each invocation to a run of the last earlier pass on the same branch, or to an empty string."""
     found: dict[str, str] = {}
     passed: dict[str, str] = {}
     for one in reversed(results):
@@ -123,20 +138,24 @@ def _last_passes(results: Sequence[PastScenario]) -> dict[str, str]:
 
 
 def _beside(one: PastScenario, passed: str, *, here: str) -> str:
-    """Empty for names that would need quoting in a URL."""
+    """Return a link that compares the result's first failed run with the run ``last_pass``.
+
+    The link is empty if either run is missing or has an id that would need quoting in a URL.
+    """
     failed = next((run.run for run in one.runs if run.verdict == "fail"), "")
     plain = all(name.isascii() and name.isalnum() for name in (failed, passed))
     return paths.relative(paths.COMPARE, here=here) + f"?before=run:{passed}&after=run:{failed}" if plain else ""
 
 
 def _time(cell: Cell) -> str:
+    """Format the measured time interval of a result, or return an empty string if it has none."""
     if cell.lo is None:
         return ""
     return say_time(cell.lo, cell.hi)
 
 
 def repeats(results: Sequence[PastScenario]) -> str:
-    """How many results had more than one run, and how often those disagreed; empty if none had."""
+    """Describe how many results had several runs and how often those runs disagreed. Empty if none had several."""
     repeated = [one for one in results if one.counts and len(one.runs) > 1]
     if not repeated:
         return ""

@@ -1,6 +1,6 @@
-"""Events around the runs of a scenario: overrides, changed decisions of the gate, tickets and messages. Pure.
+"""The events related to a scenario: overrides, changed gate decisions, tickets and messages.
 
-Events are numbered in the order of time, so that a drawing can refer to them. Their texts were written by others.
+Events are numbered chronologically, so that a chart can refer to them. Their text comes from outside sources.
 """
 
 from __future__ import annotations
@@ -21,11 +21,11 @@ from meshkit_chaos.judge.verdict import VerdictName
 from meshkit_chaos.report.escape import clipped, one_line
 
 MAX_EVENTS: Final = 30
-"""Newest events that are shown."""
+"""The number of newest events that are shown."""
 
 
 class ScenarioEvent(Struct, frozen=True, kw_only=True):
-    """One event. ``href``: only http or https, else empty."""
+    """An override, gate decision, ticket or message related to a scenario. ``href`` is an http(s) link or empty."""
 
     at: int
     when: str
@@ -38,6 +38,7 @@ class ScenarioEvent(Struct, frozen=True, kw_only=True):
 
     @property
     def words(self) -> str:
+        """A one-line description of the event, with its number, time, kind and title."""
         return f"{self.number}: {self.when}, {self.kind}: {self.title}"
 
 
@@ -49,7 +50,7 @@ def scenario_events(
     entries: Sequence[LogEntry],
     former: Iterable[str] = (),
 ) -> tuple[ScenarioEvent, ...]:
-    """The events of one scenario, newest first. ``former``: its earlier names."""
+    """Return the numbered events of one scenario, newest first, including events under its former names."""
     names = frozenset((scenario, *former))
     every = [*_sent(deliveries, names), *_accepted(overrides, names), *_decided(entries, names)]
     newest = sorted(every, key=lambda one: one.at)[-MAX_EVENTS:]
@@ -57,6 +58,7 @@ def scenario_events(
 
 
 def _sent(deliveries: Iterable[Delivery], names: frozenset[str]) -> Iterator[ScenarioEvent]:
+    """Yield an event for each message or ticket about a scenario with one of these names."""
     for one in deliveries:
         if not any(cause.scenario in names for cause in one.action.causes):
             continue
@@ -74,6 +76,7 @@ def _sent(deliveries: Iterable[Delivery], names: frozenset[str]) -> Iterator[Sce
 
 
 def _accepted(overrides: Iterable[Override], names: frozenset[str]) -> Iterator[ScenarioEvent]:
+    """Yield an event for each override whose pattern matches one of these scenario names."""
     for one in overrides:
         if any(fnmatchcase(name, one.scenario) for name in names):
             yield ScenarioEvent(
@@ -89,7 +92,7 @@ def _accepted(overrides: Iterable[Override], names: frozenset[str]) -> Iterator[
 
 
 def _decided(entries: Sequence[LogEntry], names: frozenset[str]) -> Iterator[ScenarioEvent]:
-    """Decisions that say something else about the scenario than the one before."""
+    """Yield an event for each gate decision whose result for the scenario differs from the previous decision."""
     before = ""
     for entry in entries:
         item = _item(entry, names) if entry.kind == "decision" else None
@@ -107,6 +110,6 @@ def _decided(entries: Sequence[LogEntry], names: frozenset[str]) -> Iterator[Sce
 
 
 def _item(entry: LogEntry, names: frozenset[str]) -> Mapping[str, Any] | None:
-    """The part of a decision about the scenario. If there are several, the first requirement that it does not meet."""
+    """Return the item of a logged decision that is about the scenario, preferring the first unmet requirement."""
     found = [one for one in entry.mappings("items") if one.get("scenario") in names]
     return next((one for one in found if one.get("code") not in GOOD), found[0] if found else None)

@@ -1,8 +1,8 @@
-"""Draws the times of an objective over nights, with limits, changes and events. Pure.
+"""An SVG chart of an objective's recovery times across runs, with limits, changes and events.
 
-Runs are evenly spaced, the newest at the right. From top to bottom: releases, changes, the times as intervals, runs without a
-time, events (numbered as in the list on the page), and days. A time without an upper bound reaches the upper edge, with an
-arrow. Verdicts differ in shape as well as in colour.
+Runs are evenly spaced, with the newest on the right. From top to bottom, the chart shows releases, changes, the times as
+intervals, runs without a time, events (numbered as in the list on the page) and dates. A time without an upper bound extends to
+the top edge and has an arrow. Verdicts differ in shape as well as in colour.
 """
 
 from __future__ import annotations
@@ -26,11 +26,14 @@ _SIGN: Final = 12.0
 _UNTIMED, _BESIDE, _DAYS = 218.0, 246.0, 272.0
 _SECOND: Final = 1e9
 _LEAST_BAND: Final = 5
-_NEAR: Final = 3.0  # percent: two numbers nearer than this are drawn as one
+_NEAR: Final = 3.0  # percent of the width; closer event numbers are merged
 
 
 class TimedRun(Struct, frozen=True, kw_only=True):
-    """The time of one run for one objective. ``lo`` None: none was measured; ``hi`` None: there is no upper bound."""
+    """The measured time of one objective in one run, as an interval in nanoseconds.
+
+    ``lo`` is None if no time was measured, and ``hi`` is None if there is no upper bound.
+    """
 
     run: str
     at: int
@@ -45,6 +48,7 @@ class TimedRun(Struct, frozen=True, kw_only=True):
 
     @property
     def words(self) -> str:
+        """A one-line description of the run, with its day, build, time and verdict."""
         took = "no time was measured" if self.lo is None else say_time(self.lo, self.hi)
         aside = "" if self.counts else ", marked invalid"
         of = f" ({self.build})" if self.build else ""
@@ -52,7 +56,7 @@ class TimedRun(Struct, frozen=True, kw_only=True):
 
 
 class EventMark(Struct, frozen=True, kw_only=True):
-    """An event in the drawing. ``number``: as in the list of events on the page."""
+    """The marker for an event in the trend chart. ``number`` matches the list of events on the page."""
 
     at: int
     number: int
@@ -67,7 +71,10 @@ def timed_runs(
     builds: Mapping[str, str],
     releases: Mapping[str, str],
 ) -> tuple[TimedRun, ...]:
-    """Every run with that objective, oldest first. ``href``: links by run; ``builds``, ``releases``: names by invocation."""
+    """Return the measured time of every run that has the objective, oldest first.
+
+    ``href`` maps run ids to links. ``builds`` and ``releases`` map invocation ids to names.
+    """
     return tuple(
         TimedRun(
             run=run.run,
@@ -88,14 +95,14 @@ def timed_runs(
 
 
 def objectives(runs: Sequence[RunOfResult]) -> tuple[str, ...]:
-    """The names of all objectives with a time, those of the newest run first."""
+    """Return the names of all objectives with a measured time, starting with those of the newest run."""
     return tuple(dict.fromkeys(timing.name for _, run in reversed(runs) for timing in run.objectives if timing.lo is not None))
 
 
 def usual_times(times: Sequence[TimedRun], *, changed: Sequence[str] = ()) -> tuple[int, int] | None:
-    """The usual times: from the fastest to the slowest pass before the first change. None if there are too few.
+    """Return the range from the fastest to the slowest pass before the first change, or None if there are too few.
 
-    If nothing changed, the newest fifth of the runs is left out.
+    If nothing changed, the newest fifth of the runs is excluded.
     """
     first = next((index for index, one in enumerate(times) if one.run in changed), len(times) - len(times) // 5)
     passed = [one for one in times[:first] if one.verdict == "pass" and one.counts]
@@ -108,7 +115,10 @@ def usual_times(times: Sequence[TimedRun], *, changed: Sequence[str] = ()) -> tu
 def trend(
     times: Sequence[TimedRun], *, label: str, changes: Sequence[tuple[str, str]] = (), beside: Sequence[EventMark] = ()
 ) -> Markup:
-    """Draw the times. ``label``: the name of the objective. ``changes``: the first run after each change, and its label."""
+    """Draw an objective's times across runs as an SVG chart.
+
+    ``label`` is the name of the objective. ``changes`` holds the first run after each change, with a label for the change.
+    """
     axis = _axis(times)
     width = 100 / max(len(times), 1)
     usual = usual_times(times, changed=[run for run, _ in changes])
@@ -124,18 +134,20 @@ def trend(
         *_days(times, width),
         width="100%",
         height=HEIGHT,
-        role="group",  # and no picture: there are links in it
+        role="group",  # not "img", because it contains links
         aria_label=_in_words(times, label, changes),
         class_="plot",
     )
 
 
 def _axis(times: Sequence[TimedRun]) -> ValueAxis:
+    """Build the vertical axis in seconds, from zero to above the largest time or limit."""
     tops = [end / _SECOND for one in times for end in (one.lo, one.hi, one.limit) if end is not None]
     return ValueAxis(low=0.0, high=value_axis((0.0, *tops), top=_TOP, bottom=_BOTTOM).high, top=_TOP, bottom=_BOTTOM)
 
 
 def _grid(axis: ValueAxis) -> list[Markup]:
+    """Draw the horizontal grid lines of the chart with their labels in seconds."""
     step = nice_step(axis.high, wanted=4)
     return [
         part
@@ -148,13 +160,15 @@ def _grid(axis: ValueAxis) -> list[Markup]:
 
 
 def _band(usual: tuple[int, int], axis: ValueAxis) -> Markup:
+    """Draw the shaded band that marks the typical range of passing times."""
     top, bottom = axis.at(usual[1] / _SECOND), axis.at(usual[0] / _SECOND)
     return svg.rect(0, 100, y=top, height=max(bottom - top, 1), class_="band", title=f"passing runs: {say_between(*usual)}")
 
 
 def _point(one: TimedRun, axis: ValueAxis, *, x: float, width: float) -> Markup:
+    """Draw one run's time interval in the trend chart, with a tooltip, a link and, where needed, a verdict symbol."""
     parts = [svg.element("title", one.words)]
-    # The whole height can be pointed at: a mark may be a few pixels wide.
+    # Make the full height a pointer target, because a mark may be only a few pixels wide.
     parts.append(svg.rect(x - width / 2, width, y=_TOP, height=_BOTTOM - _TOP + 18, class_="reach"))
     if one.lo is None:
         parts.append(_sign(one.verdict, x=x, y=_UNTIMED))
@@ -174,14 +188,14 @@ def _point(one: TimedRun, axis: ValueAxis, *, x: float, width: float) -> Markup:
 
 
 def _sign(verdict: VerdictName, *, x: float, y: float) -> Markup:
-    """The sign of a verdict. Its place is in percent and its size in pixels, which needs an inner drawing."""
+    """Draw the symbol of a verdict. A nested SVG element gives it a position in percent and a size in pixels."""
     half = _SIGN / 2
     use = svg.element("use", href=f"#sign-{verdict}", x=-half, y=0, width=_SIGN, height=_SIGN)
     return svg.element("svg", use, x=svg.percent(x), y=y, class_=f"sign {verdict}", overflow="visible")
 
 
 def _limits(times: Sequence[TimedRun], axis: ValueAxis, width: float) -> list[Markup]:
-    """The limit of each run, as it may have changed over time."""
+    """Draw the objective's limit as labelled horizontal segments, because the limit may have changed between runs."""
     parts: list[Markup] = []
     start = 0
     for index in range(1, len(times) + 1):
@@ -192,14 +206,17 @@ def _limits(times: Sequence[TimedRun], axis: ValueAxis, width: float) -> list[Ma
                 parts.append(svg.horizontal(start * width, index * width, y=y, class_="due"))
                 label = f"limit {say(current)}"
                 parts.append(svg.text(label, x=start * width, y=y - 4, dx=3, class_="tick due-label"))
-                if index == len(times):  # a narrow screen begins at the right
+                if index == len(times):  # narrow screens start scrolled to the right
                     parts.append(svg.text(label, x=100, y=y - 4, dx=-3, anchor="end", class_="tick due-label narrow-only"))
             start = index
     return parts
 
 
 def _releases(times: Sequence[TimedRun], width: float) -> list[Markup]:
-    """The name of each release, and a line where it begins. The first has no line, as it may have begun earlier."""
+    """Draw the name of each release and a line where it starts.
+
+    The first release has no line, because it may have started earlier.
+    """
     parts: list[Markup] = []
     shown = -100.0
     for index, one in enumerate(times):
@@ -214,6 +231,7 @@ def _releases(times: Sequence[TimedRun], width: float) -> list[Markup]:
 
 
 def _changes(times: Sequence[TimedRun], changes: Sequence[tuple[str, str]], width: float) -> list[Markup]:
+    """Draw a labelled vertical line before the first run after each lasting change."""
     places = {one.run: index for index, one in enumerate(times)}
     parts: list[Markup] = []
     for row, (run, label) in enumerate(sorted((one for one in changes if one[0] in places), key=lambda one: places[one[0]])):
@@ -226,7 +244,7 @@ def _changes(times: Sequence[TimedRun], changes: Sequence[tuple[str, str]], widt
 
 
 def _beside(times: Sequence[TimedRun], beside: Sequence[EventMark], width: float) -> list[Markup]:
-    """The number of each event, below the last run before it. Events at the same place become one number with a plus."""
+    """Draw each event's number below the last run before it. Nearby events merge into one number with a plus sign."""
     places: dict[float, list[EventMark]] = {}
     for one in sorted(beside, key=lambda one: one.at):
         index = sum(run.at <= one.at for run in times)
@@ -244,10 +262,12 @@ def _beside(times: Sequence[TimedRun], beside: Sequence[EventMark], width: float
 
 
 def _numbers(ones: Sequence[EventMark]) -> str:
+    """Return the number of the first event, followed by a plus sign if there are more."""
     return f"{ones[0].number}" + ("+" if len(ones) > 1 else "")
 
 
 def _days(times: Sequence[TimedRun], width: float) -> list[Markup]:
+    """Draw about six evenly spaced date labels along the bottom of the chart."""
     if not times:
         return []
     every = max(1, len(times) // 6)
@@ -265,10 +285,12 @@ def _days(times: Sequence[TimedRun], width: float) -> list[Markup]:
 
 
 def _short(name: str) -> str:
+    """Truncate a name to 16 characters, ending in an ellipsis if it was longer."""
     return name if len(name) <= 16 else name[:15] + "…"
 
 
 def _in_words(times: Sequence[TimedRun], label: str, changes: Sequence[tuple[str, str]]) -> str:
+    """Return the chart's text alternative: the range of runs, the changes and the newest time."""
     if not times:
         return f"{label}: no time was measured"
     newest = times[-1]

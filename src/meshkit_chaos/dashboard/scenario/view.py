@@ -1,4 +1,4 @@
-"""The values for the page of one scenario: what changed and since when, its times, its releases, and each result. Pure."""
+"""Builds the template values for a scenario's page: its lasting changes, times, releases and results."""
 
 from __future__ import annotations
 
@@ -38,17 +38,16 @@ from meshkit_chaos.report.moments import moments_plot
 from meshkit_chaos.slo import Duration
 
 RUNS_DRAWN: Final = 200
-"""Newest runs in a drawing. All runs count for changes and numbers."""
+"""The number of newest runs in a chart. Changes and statistics cover all runs."""
 BRANCHES_SHOWN: Final = 4
-"""Other branches that are shown with a row of times. The rest is folded."""
+"""The number of other branches that are shown with a row of times. The rest are collapsed."""
 
 
 class ScenarioContext(Struct, frozen=True, kw_only=True):
-    """What is known besides the results.
+    """The data that a scenario's page needs besides the scenario's results.
 
-    ``fresh``: the maximum age of a pass; ``deliveries``: the newest ones; ``entries``: of the gate's log.
-
-    ``compare``: as in ``DashboardSettings``.
+    ``fresh`` is the maximum age of a pass. ``deliveries`` holds the newest deliveries, and ``entries`` the entries of the gate
+    log. ``compare`` is the URL template from ``DashboardSettings``.
     """
 
     now: int
@@ -61,7 +60,11 @@ class ScenarioContext(Struct, frozen=True, kw_only=True):
 
 
 class ChangeLine(Struct, frozen=True, kw_only=True):
-    """``sentence``: what changed, since when; ``where``: between which runs; ``suspicion``: the suspected builds."""
+    """A lasting change as shown on a scenario's page.
+
+    ``sentence`` describes what changed and when, ``where`` names the runs before and after, and ``suspicion`` names the suspect
+    builds.
+    """
 
     sentence: str
     where: str
@@ -71,9 +74,10 @@ class ChangeLine(Struct, frozen=True, kw_only=True):
 
 
 class OtherBranch(Struct, frozen=True, kw_only=True):
-    """A summary of another branch. ``verdict``, ``when``, ``href``: of its newest result that counts.
+    """A summary of a scenario's results on a branch other than the page's main branch.
 
-    ``set_aside``: people set all its results aside, so it has no verdict.
+    ``verdict``, ``when`` and ``href`` refer to its newest valid result. ``set_aside`` is true if all its results were marked
+    invalid, so that it has no verdict.
     """
 
     branch: str
@@ -85,10 +89,10 @@ class OtherBranch(Struct, frozen=True, kw_only=True):
 
 
 class ObjectiveDrawing(Struct, frozen=True, kw_only=True):
-    """One objective: its times over nights, by release, and what the gate can see of it. ``note``: what is left out.
+    """The page section for one objective: its times across runs and by release, and the gate's power for it.
 
-    ``other_branches``: on the same scale as ``releases``. ``by_moment``: the times by the moment of the strike, if strikes are
-    spread; ``struck``: the same in a sentence.
+    ``note`` reports omitted runs. ``other_branches`` uses the same scale as ``releases``. If injection offsets vary,
+    ``by_moment`` plots the times by offset and ``struck`` summarizes that plot in a sentence.
     """
 
     objective: str
@@ -103,14 +107,17 @@ class ObjectiveDrawing(Struct, frozen=True, kw_only=True):
 
 
 class ScenarioPage(Struct, frozen=True, kw_only=True):
-    """``verdict``, ``when``, ``sentence``, ``newest_branch``: of the newest result that counts, on the trunk if it ran there.
+    """The template values for the page of one scenario.
 
-    ``stale``: that result is a pass, but too old. ``aside``: a note if people set a newer result aside. ``turn``: the last pass
-    and the first failure since. ``quiet``: the text if nothing changed; ``unseen``: what may be missed then. ``moments``: how
-    many moments were struck, if strikes are spread.
+    ``verdict``, ``when``, ``sentence`` and ``newest_branch`` refer to the newest valid result, on the trunk if the scenario ran
+    there. ``stale`` is true if that result is a pass that is too old. ``aside`` is a note if a newer result was marked invalid.
+    ``turn`` names the last pass and the first failure after it.
 
-    ``branch``: of the numbers and drawings; empty if there is only one. ``others``: other branches, failing ones first;
-    ``folded``: the rest of them, and ``fold``: the line that stands for those.
+    ``quiet`` is the text to show if nothing changed, and ``unseen`` describes what may have gone undetected. ``moments``
+    reports how many injection offsets were tried, if they vary.
+
+    ``branch`` is the branch of the statistics and charts, and is empty if there is only one. ``others`` lists other branches,
+    failing ones first. ``folded`` holds the remaining, collapsed branches, and ``fold`` is their summary line.
     """
 
     scenario: str
@@ -143,7 +150,10 @@ class ScenarioPage(Struct, frozen=True, kw_only=True):
 
 
 def scenario_page(results: Sequence[PastScenario], *, here: str, around: ScenarioContext) -> ScenarioPage:
-    """``results``: of one scenario, newest first, including those that people set aside; at least one."""
+    """Build the values for the page of one scenario.
+
+    ``results`` must not be empty. They are sorted newest first and include results that were marked invalid.
+    """
     rank = branch_ranks(around.policy)
     shown, *several = by_branch(results, rank)
     leads = rank(branch_of(shown.results[0].subject)) == TRUNK
@@ -192,11 +202,12 @@ def scenario_page(results: Sequence[PastScenario], *, here: str, around: Scenari
 
 
 def _lately(one: PastScenario, around: ScenarioContext) -> bool:
+    """Return whether a result is within the maximum age and is not dated in the future."""
     return -SLACK.ns <= around.now - one.at <= around.fresh.ns
 
 
 def how_often(results: Sequence[PastScenario]) -> str:
-    """How often its runs fail, with a confidence interval. Runs without evidence do not count."""
+    """Describe how often the runs fail, with a confidence interval. Only valid runs that passed or failed count."""
     failed = failed_runs(results)
     if not failed:
         return "no run passed or failed, so the failure rate is unknown"
@@ -204,16 +215,18 @@ def how_often(results: Sequence[PastScenario]) -> str:
 
 
 def _speaking(branch: Branch) -> PastScenario:
-    """The result that decides; if none counts, the newest."""
+    """Return the result that determines a branch's status, or its newest result if none is valid."""
     return deciding_result(branch.results) or branch.results[0]
 
 
 def _passes(branch: Branch) -> bool:
+    """Return whether the result that determines a branch's status is a valid pass."""
     newest = _speaking(branch)
     return newest.counts and newest.verdict == "pass"
 
 
 def _other(branch: Branch, *, here: str) -> OtherBranch:
+    """Summarize a branch by its current verdict and its failure rate."""
     newest = _speaking(branch)
     return OtherBranch(
         branch=branch.words,
@@ -226,7 +239,7 @@ def _other(branch: Branch, *, here: str) -> OtherBranch:
 
 
 def _fold(rest: Sequence[OtherBranch]) -> str:
-    """The line for the folded branches. It says how many of them fail."""
+    """Return the summary line for the collapsed branches, including how many of them are not passing."""
     bad = sum(one.verdict != "pass" for one in rest)
     if not rest:
         return ""
@@ -235,13 +248,13 @@ def _fold(rest: Sequence[OtherBranch]) -> str:
 
 
 def _explaining_first(found: Sequence[LastingChange], newest: PastScenario | None) -> list[LastingChange]:
-    """The change that explains the newest failure comes first, as on the page of readiness."""
+    """Put the change that explains the newest failure first, consistent with the Readiness page."""
     first = explaining_change(found, newest) if newest is not None and newest.verdict == "fail" else None
     return sorted(found, key=lambda one: one is not first)
 
 
 def _turn(results: Sequence[PastScenario], newest: PastScenario | None) -> str:
-    """The last good and the first bad build on the branch of the newest result."""
+    """Name the last good and the first bad build on the newest result's branch. Empty unless that result failed."""
     if newest is None or newest.verdict != "fail":
         return ""
     own = [one for one in results if one.counts and branch_of(one.subject) == branch_of(newest.subject)]
@@ -272,7 +285,10 @@ def _drawings(
     here: str,
     around: ScenarioContext,
 ) -> tuple[ObjectiveDrawing, ...]:
-    """One drawing for each objective of the first branch. Some other branches get a row on the same scale."""
+    """Build a section with charts for each timed objective of the first branch.
+
+    A limited number of the other branches each get a row on the same scale.
+    """
     shown, *others = branches
     runs = runs_in_order(shown.results)
     names = release_names(runs, key_of_releases(shown.results, around.policy))
@@ -305,11 +321,12 @@ def _drawings(
 
 
 def _named(branch: Branch) -> dict[str, str]:
-    """The name of a branch for each invocation, in place of a release."""
+    """Map each invocation of a branch to the branch's name, for use in place of a release name."""
     return {one.invocation: branch.words for one in branch.results}
 
 
 def _timed(runs: Sequence[RunOfResult], objective: str, releases: Mapping[str, str], *, here: str) -> tuple[TimedRun, ...]:
+    """Return each run's time for an objective, with its link, build name and release name."""
     href = {run.run: paths.relative(paths.run(run.run), here=here) for _, run in runs}
     builds = {result.invocation: build_name(result.subject) for result, _ in runs}
     return timed_runs(runs, objective, href=href, builds=builds, releases=releases)

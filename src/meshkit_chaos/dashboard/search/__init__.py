@@ -1,1 +1,1 @@
-"""The page that finds anything by the words people know it by."""
+"""The dashboard's search page, which finds scenarios, builds, runs and other items by keyword."""

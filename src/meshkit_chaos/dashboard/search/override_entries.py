@@ -1,7 +1,7 @@
-"""Search entries for overrides: they are found by ticket, scenario, person or reason. Pure.
+"""Search entries for overrides, which can be found by ticket, scenario, person or reason.
 
-Takes the overrides and the gate's log, so that overrides that were deleted are found, too. Entries link to the page of the
-gate.
+The entries come from both the overrides and the gate log, so that deleted overrides can still be found. They link to the Gate
+page.
 """
 
 from __future__ import annotations
@@ -18,6 +18,7 @@ from meshkit_chaos.gate.overrides import Override
 
 
 def overrides_found(overrides: Iterable[Override], *, here: str) -> Iterator[SearchEntry]:
+    """Yield a search entry for each override, linking to its row on the Gate page."""
     gate = paths.relative(paths.GATE, here=here)
     for one in overrides:
         about = f"accepted {one.accept}, until {day(one.expires)}"
@@ -30,7 +31,10 @@ def overrides_found(overrides: Iterable[Override], *, here: str) -> Iterator[Sea
 
 
 def decisions_found(log: Sequence[LogEntry], *, here: str) -> Iterator[SearchEntry]:
-    """Log entries that used or added an override, newest first. Only the newest have an anchor on the page of the gate."""
+    """Yield a search entry for each gate log entry that used or added an override, newest first.
+
+    Only the newest log entries have an anchor on the Gate page.
+    """
     gate = paths.relative(paths.GATE, here=here)
     listed = {entry.seq for entry in log[-MAX_ENTRIES:]}
     for entry in reversed(log):
@@ -42,7 +46,10 @@ def decisions_found(log: Sequence[LogEntry], *, here: str) -> Iterator[SearchEnt
 
 
 def tickets(overrides: Iterable[Override], log: Iterable[LogEntry]) -> tuple[tuple[str, str], ...]:
-    """Tickets of overrides, each with the name or pattern of its scenarios. Reads a long log only once."""
+    """Return the distinct pairs of ticket and scenario pattern from the overrides and the gate log.
+
+    Collecting them up front means that a long log is read only once.
+    """
     written = ((str(one.get("ticket", "")), one.get("scenario")) for one in map(_written, log))
     held = ((one.ticket, one.scenario) for one in overrides)
     return tuple(
@@ -51,16 +58,17 @@ def tickets(overrides: Iterable[Override], log: Iterable[LogEntry]) -> tuple[tup
 
 
 def tickets_of(scenario: str, held: Iterable[tuple[str, str]]) -> tuple[str, ...]:
-    """The tickets of overrides for a scenario. ``held``: the result of ``tickets``."""
+    """Return the tickets whose override matches a scenario. ``tickets`` comes from ``collect_override_tickets``."""
     return tuple(dict.fromkeys(ticket for ticket, scenarios in held if fnmatchcase(scenario, scenarios)))
 
 
 def _title(line: EntryLine) -> str:
+    """Format the time and the outcome of a gate log entry as the title of a search entry."""
     return f"{line.when}: {line.what}"
 
 
 def _about(entry: LogEntry) -> list[str]:
-    """The overrides that a log entry used or added, in words."""
+    """Describe each override that a gate log entry used or added."""
     used = [one for one in entry.mappings("overrides") if one.get("refusal") == ""]
     uses = [f"{one.get('id')} {one.get('sentence')}" for one in used] if entry.kind == "decision" else []
     written = _written(entry)
@@ -68,6 +76,6 @@ def _about(entry: LogEntry) -> list[str]:
 
 
 def _written(entry: LogEntry) -> dict[str, object]:
-    """The override that a log entry added; empty for any other entry."""
+    """Return the override that a gate log entry added, or an empty dict for any other entry."""
     one = entry.body.get("override") if entry.kind == "override" else None
     return one if isinstance(one, dict) else {}

@@ -1,7 +1,7 @@
-"""The search page: finds scenarios, modules, owners, builds, runs, overrides, decisions and messages by their words. Pure.
+"""The Search page, which finds scenarios, modules, owners, builds, runs, overrides, decisions and messages.
 
-A server answers a question with everything that has all of its words. Without a question, and in an export, the page has an
-index that it searches by itself. What does not fit is counted.
+The server returns everything that contains all words of the query. Without a query, and in an export, the page contains an
+index that is searched in the browser. Entries that do not fit are counted.
 """
 
 from __future__ import annotations
@@ -27,10 +27,12 @@ from meshkit_chaos.report.escape import one_line
 from meshkit_chaos.scenario.names import name_key, one_spelling
 
 BUILDS_SEARCHED: Final = 500
-"""Newest builds that can be found."""
+"""The number of newest builds that can be found."""
 
 
 class SearchPage(Struct, frozen=True, kw_only=True):
+    """The template values for the Search page: the query, the results grouped by kind, and a summary."""
+
     question: str
     groups: tuple[SearchGroup, ...]
     sentence: str
@@ -47,9 +49,10 @@ def search_page(
     overrides: Sequence[Override] = (),
     log: Sequence[LogEntry] = (),
 ) -> SearchPage:
-    """``known``: every scenario. ``held``: invocations, newest first. ``newest``: results whose runs can be found.
+    """Build the values for the Search page: the matches for ``query``, or the search index if it is empty.
 
-    ``deliveries``: the newest ones. ``log``: entries of the gate's log, oldest first.
+    ``known`` holds every scenario, and ``invocations`` are sorted newest first. ``newest`` holds the results whose runs can be
+    found, ``deliveries`` the newest deliveries, and ``log`` the entries of the gate log, oldest first.
     """
     accepted = tickets(overrides, log)
     every: tuple[tuple[str, int, Iterable[SearchEntry]], ...] = (
@@ -70,12 +73,14 @@ def search_page(
 
 
 def _sentence(count: int, *, asked: bool) -> str:
+    """Return the number of results as text, or a hint about what can be searched if there is no query."""
     if not asked:
         return "by scenario, module, owner, tag, commit, version, run, override or ticket"
     return f"{counted(count, 'result')} found" if count else "nothing matches all of these words"
 
 
 def _scenario(one: PastScenario, by: Iterable[str], *, here: str) -> SearchEntry:
+    """Build the search entry for a scenario, which can also be found by the tickets of its overrides."""
     parts = (one.scenario, one.owner, one.severity, *one.modules, *(f"#{tag}" for tag in one.tags), one.verdict)
     more = (*parts, *(f"override {ticket}" for ticket in by))
     href = paths.relative(paths.scenario(one.scenario), here=here)
@@ -83,13 +88,14 @@ def _scenario(one: PastScenario, by: Iterable[str], *, here: str) -> SearchEntry
 
 
 def _places(names: Iterable[str], *, here: str) -> Iterator[SearchEntry]:
-    """Modules and owners. They have no page, so the entries link to the filtered grid."""
+    """Yield search entries for module or owner names, which have no page and link to the filtered Grid page."""
     grid = paths.relative(paths.GRID, here=here)
     for name in sorted(one_spelling(names).values()):
         yield SearchEntry(title=shortened(name), href=f"{grid}#filter={quote(name.encode('utf-8', 'replace'), safe='')}")
 
 
 def _build(one: PastInvocation, *, here: str) -> SearchEntry:
+    """Build the search entry for an invocation, which can be found by the build that it tested."""
     parts = [f"{key} {value}" for key, value in sorted(one.subject.items())]
     return SearchEntry(
         title=minute(one.at),
@@ -99,6 +105,7 @@ def _build(one: PastInvocation, *, here: str) -> SearchEntry:
 
 
 def _runs(results: Iterable[PastScenario], *, here: str) -> Iterator[SearchEntry]:
+    """Yield a search entry for each run of the results."""
     for one in results:
         for run in one.runs:
             yield SearchEntry(
@@ -109,7 +116,10 @@ def _runs(results: Iterable[PastScenario], *, here: str) -> Iterator[SearchEntry
 
 
 def _message(one: Delivery, *, here: str) -> SearchEntry:
-    """A message or ticket. The link comes from a server, so only http and https are used."""
+    """Build the search entry for a message or ticket.
+
+    Its link comes from a remote server, so only http and https links are used.
+    """
     url = one.receipt.url if one.receipt is not None else ""
     href = url if url.startswith(("https://", "http://")) else paths.relative(paths.DELIVERIES, here=here)
     did = one.receipt.did if one.receipt is not None else ""
@@ -118,7 +128,7 @@ def _message(one: Delivery, *, here: str) -> SearchEntry:
 
 
 def search_text(sources: Sources, here: str, parameters: Mapping[str, str]) -> str:
-    """The answers to ``?q=``, or the index."""
+    """Render the Search page as HTML, with the results for ``?q=`` or else the search index."""
     question = parameters.get("q", "")
     newest = sources.reader.results(Ask(newest=1, invalidated=True))
     held = sources.reader.newest(BUILDS_SEARCHED)

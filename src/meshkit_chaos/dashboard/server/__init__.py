@@ -1,1 +1,1 @@
-"""The dashboard over HTTP: pages, the JSON API, metrics and badges."""
+"""The dashboard's HTTP server, which serves the pages, the JSON API, metrics and badges."""

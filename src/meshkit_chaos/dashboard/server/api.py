@@ -1,7 +1,8 @@
-"""The JSON API: the list of endpoints, their answers, and their description as OpenAPI.
+"""The JSON API: its endpoints, their handlers, and its OpenAPI description.
 
-Raises UsageError for a wrong parameter. What does not exist is None. Every answer is bounded: lists have a limit, and runs are
-judged again one at a time. The names and docstrings of answers are part of the OpenAPI document.
+A handler raises UsageError for an invalid parameter, and returns None for something that does not exist. Every response is
+bounded: lists have a limit, and runs are re-evaluated one at a time. The names and docstrings of the response types are part of
+the OpenAPI document.
 """
 
 from __future__ import annotations
@@ -35,9 +36,9 @@ Asked = Mapping[str, str]
 
 
 class WholeInvocation(Struct, frozen=True, kw_only=True):
-    """One invocation, and results of it in the order of their scenarios' names.
+    """One invocation with a page of its results, sorted by scenario id.
 
-    ``more_after``: ask with it as ``after`` for those that follow; empty: there are no more.
+    Pass ``more_after`` as the ``after`` parameter to get the next page. It is empty on the last page.
     """
 
     invocation: PastInvocation
@@ -46,7 +47,7 @@ class WholeInvocation(Struct, frozen=True, kw_only=True):
 
 
 class ApiParameter(Struct, frozen=True, kw_only=True):
-    """``schema``: a JSON Schema. ``place``: ``path`` or ``query``."""
+    """A parameter of an API endpoint. ``schema`` is its JSON Schema, and ``place`` is ``path`` or ``query``."""
 
     name: str
     about: str
@@ -56,7 +57,10 @@ class ApiParameter(Struct, frozen=True, kw_only=True):
 
 
 class Endpoint(Struct, frozen=True, kw_only=True):
-    """``make`` returns the answer, of the type ``answers``, or None if there is no such thing."""
+    """An endpoint of the JSON API, with its parameters and its handler.
+
+    The handler ``make`` returns a value of the type ``answers``, or None if the requested item does not exist.
+    """
 
     path: str
     summary: str
@@ -66,19 +70,22 @@ class Endpoint(Struct, frozen=True, kw_only=True):
 
 
 class Api:
-    """The answers of all endpoints."""
+    """The handlers of all JSON API endpoints."""
 
     def __init__(self, reader: OverviewReader, feeds: Feeds, evidence: OpenEvidence) -> None:
         self._reader, self._feeds, self._evidence = reader, feeds, evidence
 
     def standings(self, asked: Asked) -> tuple[Latest, ...]:
+        """Return the current status of every scenario."""
         del asked
         return self._feeds.standings()
 
     def invocations(self, asked: Asked) -> Sequence[PastInvocation]:
+        """Return the newest invocations, subject to the ``limit`` and ``before`` parameters."""
         return self._reader.newest(_limit(asked), before=_instant(asked, "before"))
 
     def invocation(self, asked: Asked) -> WholeInvocation | None:
+        """Return one invocation with a page of its results, or None if it does not exist."""
         found = self._reader.invocation(_text(asked, "invocation"))
         limit, after = _limit(asked), _text(asked, "after", missing="")
         if found is None:
@@ -88,7 +95,7 @@ class Api:
         return WholeInvocation(invocation=found[0], results=shown, more_after=shown[-1].scenario if len(left) > limit else "")
 
     def results(self, asked: Asked) -> Sequence[PastScenario]:
-        """Only of one scenario at a time."""
+        """Return the results of one scenario that match the request's filters, newest first."""
         ask = Ask(
             scenarios=(_text(asked, "scenario"),),
             environment_class=_text(asked, "environment_class", missing=""),
@@ -101,6 +108,7 @@ class Api:
         return self._reader.results(ask)
 
     def what_if(self, asked: Asked) -> WhatIfAnswer | None:
+        """Re-evaluate a run with a different limit, or return None if the run or its evidence does not exist."""
         run, objective, within = _text(asked, "run"), _text(asked, "objective"), _within(asked)
         invocation = self._reader.invocation_of_run(run)
         if invocation is None:
@@ -197,7 +205,7 @@ ENDPOINTS: Final = (
 
 
 def answer(api: Api, endpoint: Endpoint, asked: Asked) -> object | None:
-    """Call an endpoint. Raises UsageError for an unknown parameter or a wrong value."""
+    """Call an endpoint's handler. Raise UsageError for an unknown parameter or an invalid value."""
     known = [one.name for one in endpoint.parameters]
     unknown = next((name for name in asked if name not in known), None)
     if unknown is not None:
@@ -206,6 +214,7 @@ def answer(api: Api, endpoint: Endpoint, asked: Asked) -> object | None:
 
 
 def _text(asked: Asked, name: str, *, missing: str | None = None) -> str:
+    """Return a text parameter. Raise UsageError if it is empty, too long, or absent without a default."""
     value = asked.get(name, missing)
     if value is None or (not value and name in asked) or len(value) > _LONGEST_TEXT or "\0" in value:
         raise UsageError(f"{name} is required, and must be 1 to {_LONGEST_TEXT} characters long")
@@ -213,6 +222,7 @@ def _text(asked: Asked, name: str, *, missing: str | None = None) -> str:
 
 
 def _integer(asked: Asked, name: str, *, least: int, most: int) -> int | None:
+    """Return an integer parameter, or None if it is absent. Raise UsageError if it is malformed or out of range."""
     value = asked.get(name)
     if value is None:
         return None
@@ -222,14 +232,17 @@ def _integer(asked: Asked, name: str, *, least: int, most: int) -> int | None:
 
 
 def _limit(asked: Asked) -> int:
+    """Return the ``limit`` parameter, the maximum length of a list, or its default."""
     return _integer(asked, "limit", least=1, most=MAX_ITEMS) or DEFAULT_ITEMS
 
 
 def _instant(asked: Asked, name: str) -> int | None:
+    """Return a parameter as nanoseconds since the epoch, or None if it is absent."""
     return _integer(asked, name, least=0, most=_LARGEST)
 
 
 def _choice(asked: Asked, name: str, allowed: Sequence[str]) -> str | None:
+    """Return a parameter, or None if it is absent. Raise UsageError if it is not one of the allowed values."""
     value = asked.get(name)
     if value is not None and value not in allowed:
         raise UsageError(f"{name} must be one of {', '.join(allowed)}")
@@ -237,11 +250,13 @@ def _choice(asked: Asked, name: str, allowed: Sequence[str]) -> str | None:
 
 
 def _verdicts(asked: Asked) -> tuple[VerdictName, ...]:
+    """Return the ``verdict`` parameter as a tuple of one verdict, or an empty tuple if it is absent."""
     chosen = _choice(asked, "verdict", get_args(VerdictName))
     return tuple(name for name in get_args(VerdictName) if name == chosen)
 
 
 def _within(asked: Asked) -> Duration:
+    """Parse the ``within`` parameter as seconds. Raise UsageError unless it is positive and at most a year."""
     text = asked.get("within", "")
     try:
         ns = round(float(text) * 10**9)
@@ -253,14 +268,14 @@ def _within(asked: Asked) -> Duration:
 
 
 class Refusal(Struct, frozen=True, kw_only=True):
-    """Why there is no answer, and what to do about it."""
+    """An error response, with the reason and a hint on how to fix the problem."""
 
     error: str
     hint: str
 
 
 def openapi_description() -> dict[str, Any]:
-    """The OpenAPI 3.1 document, made from the list of endpoints and the types of their answers."""
+    """Build the OpenAPI 3.1 document from the endpoints and their response types."""
     kinds = [*(one.answers for one in ENDPOINTS), Refusal]
     schemas, components = msgspec.json.schema_components(kinds, ref_template="#/components/schemas/{name}")
     answers, refusal = schemas[:-1], schemas[-1]
@@ -279,6 +294,7 @@ def openapi_description() -> dict[str, Any]:
 
 
 def _operation(endpoint: Endpoint, answer: dict[str, Any], refusal: dict[str, Any]) -> dict[str, Any]:
+    """Build the OpenAPI operation object for an endpoint."""
     refused = {"application/json": {"schema": refusal}}
     return {
         "operationId": endpoint.make.__name__,
@@ -294,4 +310,5 @@ def _operation(endpoint: Endpoint, answer: dict[str, Any], refusal: dict[str, An
 
 
 def _parameter(one: ApiParameter) -> dict[str, Any]:
+    """Build the OpenAPI parameter object for an API parameter."""
     return {"name": one.name, "in": one.place, "required": one.required, "description": one.about, "schema": one.schema}

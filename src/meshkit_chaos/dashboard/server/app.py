@@ -1,8 +1,10 @@
-"""The dashboard as an ASGI application: read only, without a login, for use behind a proxy that has one.
+"""The dashboard as a read-only ASGI application.
 
-Only GET and HEAD are answered, and request bodies are never read. Requests for unknown host names are refused, which prevents
-DNS rebinding. The headers of every answer forbid framing, content sniffing and whatever else pages do not need. Pages are made
-anew for each request; an ETag saves sending a page that did not change.
+It has no login, and is meant to run behind a proxy that has one.
+
+Only GET and HEAD are supported, and request bodies are never read. Requests for unknown host names are rejected, which prevents
+DNS rebinding. The headers of every response forbid framing, content sniffing and other features that the pages do not need.
+Pages are rendered for each request, and an ETag avoids resending an unchanged page.
 """
 
 from __future__ import annotations
@@ -58,25 +60,29 @@ HEADERS: Final = {
 }
 _NOTHING_ALLOWED: Final = "default-src 'none'; frame-ancestors 'none'; sandbox"
 _THREADS: Final = 8
-"""Answers that are made at once. More would not be faster, and would need more connections to the database."""
+"""The number of responses built concurrently.
+
+More would not be faster, and would need more database connections.
+"""
 _STREAMS: Final = 100
-"""Streams of runs in progress that may be open at once."""
+"""The maximum number of open event streams for runs in progress."""
 _LOOKS: Final = 4
-"""Threads that read journals for those streams."""
+"""The number of threads that read journals for the event streams."""
 _EVERY: Final = 1.0
-"""Seconds between two updates of a stream."""
+"""The time between two updates of an event stream."""
 _TEXTS: Final = ("text/", "application/json", "image/svg+xml")
 _SMALL: Final = 1000
-"""Size in bytes up to which answers are not compressed."""
+"""The size up to which responses are not compressed."""
 _EFFORT: Final = 4
-"""Compression level. Higher ones take twice as long, and pages become hardly smaller."""
+"""The compression level. Higher levels take twice as long and barely make pages smaller."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ServerParts:
-    """What the server needs. ``watch``: starts following runs in progress; None: they are not shown.
+    """The components that the dashboard server needs in order to handle requests.
 
-    ``traffic``: knows which pages are being made.
+    ``watch`` creates a watcher for runs in progress, or is None if they are not shown. ``traffic`` tracks the pages that are
+    being rendered.
     """
 
     site: Site
@@ -89,7 +95,10 @@ class ServerParts:
 
 
 class HttpAnswer(Struct, frozen=True, kw_only=True):
-    """``policy``: the content security policy."""
+    """The body, status and headers of an HTTP response, before caching and compression.
+
+    ``kind`` is the media type, and ``policy`` is the content security policy.
+    """
 
     body: bytes
     kind: str
@@ -99,12 +108,12 @@ class HttpAnswer(Struct, frozen=True, kw_only=True):
 
 
 _Make = Callable[[ServerParts, Mapping[str, str], Mapping[str, str]], HttpAnswer | None]
-"""The parts of the path and the parameters → an answer; None if there is no such thing."""
+"""A function that builds a response from the path and query parameters, or returns None for "not found"."""
 
 
 @dataclass(slots=True)
 class _Room:
-    """Limits on what is done at once."""
+    """The server's limits on concurrent responses and journal polls, and its count of open event streams."""
 
     answers: CapacityLimiter = field(default_factory=lambda: CapacityLimiter(_THREADS))
     looks: CapacityLimiter = field(default_factory=lambda: CapacityLimiter(_LOOKS))
@@ -112,7 +121,7 @@ class _Room:
 
 
 def application(served: ServerParts) -> Starlette:
-    """The ASGI application."""
+    """Create the dashboard's ASGI application, with routes for pages, metrics, badges, evidence and the API."""
     room = _Room()
     made = [
         Route("/healthz", _alive, methods=["GET"]),
@@ -133,28 +142,33 @@ def application(served: ServerParts) -> Starlette:
 
 
 def _page(served: ServerParts, parts: Mapping[str, str], asked: Mapping[str, str]) -> HttpAnswer | None:
+    """Respond with the HTML page at the requested path, or return None if it does not exist."""
     text = served.site.page(parts["path"] or paths.READINESS, asked)
     return None if text is None else HttpAnswer(body=text.encode(), kind="text/html; charset=utf-8", policy=_own())
 
 
 def _own() -> str:
+    """Return the Content-Security-Policy header for the dashboard's HTML pages, which also forbids framing."""
     return f"{policy()}; frame-ancestors 'none'"
 
 
 def _metrics(served: ServerParts, parts: Mapping[str, str], asked: Mapping[str, str]) -> HttpAnswer:
+    """Respond with the metrics in the Prometheus text format."""
     del parts, asked
     return HttpAnswer(body=served.feeds.metrics().encode(), kind=metrics.CONTENT_TYPE)
 
 
 def _badge(served: ServerParts, parts: Mapping[str, str], asked: Mapping[str, str]) -> HttpAnswer | None:
+    """Respond with the SVG badge at the requested path, or return None if the path names no badge."""
     del asked
     text = served.feeds.badge(parts["path"])
-    # pages elsewhere show it: that is what it is for
+    # Badges are meant to be embedded in other sites.
     shown = {"Cross-Origin-Resource-Policy": "cross-origin"}
     return None if text is None else HttpAnswer(body=text.encode(), kind=f"{badges.CONTENT_TYPE}; charset=utf-8", headers=shown)
 
 
 def _evidence(served: ServerParts, parts: Mapping[str, str], asked: Mapping[str, str]) -> HttpAnswer | None:
+    """Respond with an evidence file as a download, or return None if it does not exist."""
     del asked
     found = served.download(parts["path"])
     if found is None:
@@ -164,21 +178,27 @@ def _evidence(served: ServerParts, parts: Mapping[str, str], asked: Mapping[str,
 
 
 def _described(served: ServerParts, parts: Mapping[str, str], asked: Mapping[str, str]) -> HttpAnswer:
+    """Respond with the OpenAPI document as JSON."""
     del served, parts, asked
     return HttpAnswer(body=encode(openapi_description()), kind="application/json")
 
 
 def _asked(endpoint: Endpoint, served: ServerParts, parts: Mapping[str, str], asked: Mapping[str, str]) -> HttpAnswer | None:
+    """Call an API endpoint and respond with its result as JSON, or return None if the item does not exist."""
     found = answer(served.api, endpoint, {**asked, **parts})
     return None if found is None else HttpAnswer(body=encode(found), kind="application/json")
 
 
 def _answering(served: ServerParts, room: _Room, make: _Make) -> Callable[[Request], Any]:
+    """Wrap a blocking handler as an async route that runs in a worker thread and turns None into a 404."""
+
     async def respond(request: Request) -> Response:
+        """Handle the request in a worker thread, within the concurrency limit."""
         parts = {name: str(value) for name, value in request.path_params.items()}
         return await to_thread.run_sync(answered, request, parts, limiter=room.answers)
 
     def answered(request: Request, parts: Mapping[str, str]) -> Response:
+        """Run the handler while the thread is marked as rendering, and build the HTTP response or a 404."""
         with served.traffic.page():
             found = make(served, parts, dict(request.query_params))
         return _missing(served.site, request) if found is None else _response(request, found)
@@ -187,7 +207,10 @@ def _answering(served: ServerParts, room: _Room, make: _Make) -> Callable[[Reque
 
 
 def _response(request: Request, found: HttpAnswer) -> Response:
-    """Text is compressed if the client accepts that. Pages have no secrets that their compressed size could reveal."""
+    """Build an HTTP response with security headers and an ETag, or a 304 response if the client's copy is current.
+
+    Text is compressed if the client accepts gzip. Pages contain no secrets that their compressed size could reveal.
+    """
     tag = f'W/"{hashlib.sha256(found.body).hexdigest()[:32]}"'
     headers = {**HEADERS, "Content-Security-Policy": found.policy, "ETag": tag, **found.headers}
     text = found.kind.startswith(_TEXTS)
@@ -202,7 +225,7 @@ def _response(request: Request, found: HttpAnswer) -> Response:
 
 
 def takes_gzip(header: str) -> bool:
-    """Whether an Accept-Encoding header accepts gzip."""
+    """Return whether an Accept-Encoding header allows gzip."""
     for one in header.lower().split(","):
         name, _, weight = one.replace(" ", "").partition(";")
         if name == "gzip":
@@ -215,7 +238,7 @@ def _missing(site: Site, request: Request) -> Response:
 
 
 def _said(request: Request, status: int, error: str, hint: str, *, site: Site | None = None) -> Response:
-    """A message: as JSON for the API, as a page of the ``site`` for a browser, else as text."""
+    """Build a response with a status message: JSON for the API, a page of the ``site`` for browsers, or plain text."""
     headers = {**HEADERS, "Content-Security-Policy": _NOTHING_ALLOWED}
     if request.url.path.startswith(("/api/", ROOT)):
         body = encode(Refusal(error=error, hint=hint))
@@ -227,17 +250,21 @@ def _said(request: Request, status: int, error: str, hint: str, *, site: Site | 
 
 
 def _place(request: Request) -> str:
-    """A path as deep as the requested one, for relative links. For browsers an encoded slash does not count."""
+    """Return a dummy path as deep as the requested path, so that relative links on an error page work.
+
+    The raw path is used because browsers do not treat an encoded slash as a separator.
+    """
     raw_path: bytes = request.scope["raw_path"]
     return "x/" * (raw_path.count(b"/") - 1)
 
 
 async def _alive(request: Request) -> Response:
-    """The server is up. That does not mean that the history can be read."""
+    """Report that the server is up. This does not imply that the history can be read."""
     return _said(request, 200, "up", "")
 
 
 async def _stream(watch: Callable[[], RunWatcher], room: _Room, request: Request) -> Response:
+    """Open a server-sent event stream of the runs in progress, or respond with 503 if too many streams are open."""
     headers = {**HEADERS, "Cache-Control": "no-store", "X-Accel-Buffering": "no", "Content-Security-Policy": _NOTHING_ALLOWED}
     if request.method == "HEAD":
         return Response(headers=headers, media_type="text/event-stream")
@@ -247,6 +274,7 @@ async def _stream(watch: Callable[[], RunWatcher], room: _Room, request: Request
 
 
 async def _looks(watch: RunWatcher, room: _Room) -> AsyncIterator[str]:
+    """Poll the runs in progress indefinitely and yield their updates as server-sent events."""
     room.streams += 1
     last = None
     try:
@@ -261,11 +289,13 @@ async def _looks(watch: RunWatcher, room: _Room) -> AsyncIterator[str]:
 
 
 async def _unreadable(site: Site, request: Request, error: Exception) -> Response:
+    """Respond with 400 for a UsageError, and with 503 for any other ChaosError, such as an unreadable history."""
     assert isinstance(error, ChaosError)
     return _said(request, 400 if isinstance(error, UsageError) else 503, error.message, error.hint, site=site)
 
 
 async def _refused(request: Request, error: Exception) -> Response:
+    """Respond to an HTTPException, such as for an unsupported method, with its status and headers."""
     assert isinstance(error, HTTPException)
     refusal = _said(request, error.status_code, error.detail, "only GET and HEAD are supported")
     refusal.headers.update(error.headers or {})
@@ -273,12 +303,13 @@ async def _refused(request: Request, error: Exception) -> Response:
 
 
 async def _broke(request: Request, error: Exception) -> Response:
-    del error  # it goes to the log; it may hold what a reader is not to see
+    """Respond to an unexpected exception with a generic 500 message that reveals no details."""
+    del error  # it is logged, and may contain details that readers must not see
     return _said(request, 500, "internal error: this is a bug in meshkit-chaos", "see the server's log for details")
 
 
 class _KnownHosts:
-    """Refuses requests for unknown host names, except for ``/healthz``."""
+    """ASGI middleware that rejects requests for unknown host names, except for ``/healthz``."""
 
     def __init__(self, app: ASGIApp, *, hosts: Collection[str]) -> None:
         self._app, self._hosts = app, hosts
@@ -291,11 +322,12 @@ class _KnownHosts:
         await _said(Request(scope), 421, "this host name is not allowed", hint)(scope, receive, send)
 
     def _knows(self, scope: Scope) -> bool:
+        """Return whether the request has exactly one Host header, and that header names an allowed host."""
         names = [value for name, value in scope["headers"] if name == b"host"]
         return len(names) == 1 and host_of(names[0].decode("latin-1")) in self._hosts
 
 
 def host_of(header: str) -> str:
-    """The name in a Host header, in lower case and without the port."""
+    """Return the host name from a Host header, in lower case and without the port."""
     name, colon, port = header.lower().rpartition(":")
     return name if colon and (port.isdigit() or not port) and not name.endswith(":") else header.lower()

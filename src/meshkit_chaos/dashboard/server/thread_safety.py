@@ -1,7 +1,7 @@
-"""Makes reading records safe for several threads.
+"""Makes reading run records safe for the server's threads.
 
-msgspec inspects a type when it is first decoded, which is not thread-safe. So the types are inspected before there are threads.
-Evidence is unpacked and judged by one thread at a time, which also limits memory.
+msgspec inspects a type the first time it is decoded, which is not thread-safe, so the types are inspected before any threads
+start. Evidence is unpacked and evaluated by one thread at a time, which also limits memory use.
 """
 
 from __future__ import annotations
@@ -28,18 +28,22 @@ _READ: Final[tuple[Any, ...]] = (ev.AnyEvent, Line, LogEntry, Action, Receipt, A
 
 
 def build_types() -> None:
-    """Let msgspec inspect each type that pages read."""
+    """Make msgspec inspect every type that pages decode. Call this before starting threads."""
     for wanted in _READ:
-        with contextlib.suppress(msgspec.ValidationError):  # nothing is none of them, but now they are known
+        with contextlib.suppress(msgspec.ValidationError):  # fails, but the type is now cached
             convert({}, wanted)
 
 
 def one_at_a_time(evidence: OpenEvidence) -> OpenEvidence:
-    """The same evidence, opened by one thread at a time. Raises HistoryProblem if others take too long."""
+    """Wrap an evidence opener so that only one thread at a time has evidence open.
+
+    The wrapper raises HistoryProblem if it times out waiting for other threads.
+    """
     turn = Lock()
 
     @contextlib.contextmanager
     def opened(invocation: str) -> Iterator[Results | None]:
+        """Open the evidence of an invocation while holding the lock. Raise HistoryProblem on timeout."""
         if not turn.acquire(timeout=_PATIENCE):
             raise HistoryProblem("the server is busy reading evidence for other requests", hint="try again shortly")
         try:

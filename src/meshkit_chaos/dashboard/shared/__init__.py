@@ -1,1 +1,1 @@
-"""What several pages need: paths, words, the template engine, and history as nights, releases and branches."""
+"""Code that dashboard pages share: paths, formatting, templates, and grouping by night, release or branch."""

@@ -1,7 +1,7 @@
-"""The results of one scenario by branch. Pure.
+"""Groups the results of one scenario by branch.
 
-Each branch is tested for itself, so no number on a page mixes two of them. The trunk comes first, then the branch with the most
-runs.
+Each branch is analysed separately, so no statistic on a page mixes two branches. The trunk comes first, followed by the branch
+with the most runs.
 """
 
 from __future__ import annotations
@@ -22,19 +22,22 @@ _CUT: Final = 48
 
 
 class Branch(Struct, frozen=True, kw_only=True):
-    """``words``: its name as pages show it; ``results``: newest first, at least one."""
+    """The results of one scenario on one branch.
+
+    ``words`` is the branch's display name. ``results`` is sorted newest first and is never empty.
+    """
 
     words: str
     results: tuple[PastScenario, ...]
 
 
 def branch_of(subject: Mapping[str, str]) -> str:
-    """The branch of a subject, empty if it names none."""
+    """Return the branch that a subject names, or an empty string if it names none."""
     return subject.get("branch", "")
 
 
 def branch_words(subject: Mapping[str, str]) -> str:
-    """The name of a branch as pages show it. If it must be changed for that, a short hash keeps it unique."""
+    """Return the display name of a subject's branch. A name that must be altered gets a short hash to stay unique."""
     name = branch_of(subject)
     shown = one_line(name)
     if not name or (shown == name != _NAMELESS and len(name) <= _LONGEST):
@@ -43,12 +46,17 @@ def branch_words(subject: Mapping[str, str]) -> str:
 
 
 def by_branch(results: Sequence[PastScenario], rank: Rank = no_ranks) -> tuple[Branch, ...]:
-    """The trunk first, if any of its runs passed or failed; then by the number of such runs, then the newest."""
+    """Group a scenario's results by branch, with the most important branch first.
+
+    The trunk comes first if any of its runs passed or failed. Other branches are ordered by their number of such runs, and then
+    by recency.
+    """
     held: dict[str, list[PastScenario]] = {}
     for one in results:
         held.setdefault(branch_of(one.subject), []).append(one)
 
     def weight(ones: list[PastScenario]) -> tuple[bool, int, int]:
+        """Return a sort key that ranks a branch by whether it is the trunk, by its number of runs, and by recency."""
         telling = len(failed_runs(ones))
         return telling > 0 and rank(branch_of(ones[0].subject)) == TRUNK, telling, ones[0].at
 
@@ -57,6 +65,6 @@ def by_branch(results: Sequence[PastScenario], rank: Rank = no_ranks) -> tuple[B
 
 
 def failed_runs(results: Sequence[PastScenario]) -> list[bool]:
-    """For each run that passed or failed, whether it failed. Runs that people set aside do not count."""
+    """Return, for each run that passed or failed, whether it failed. Runs marked invalid are skipped."""
     runs = (run for one in results for run in one.runs if not run.invalidated)
     return [run.verdict == "fail" for run in runs if run.verdict in ("pass", "fail")]

@@ -1,7 +1,7 @@
-"""Files that can be downloaded from a history: the bundle of an invocation, its logs, and its documents.
+"""Loads the files that can be downloaded from a history: an invocation's bundle, logs and documents.
 
-Names are only looked up in the index, so nothing that a reader types becomes a path. Every file is checked against its digest,
-and is always a download, never a page.
+Names are only looked up in the index, so user input never becomes a file path. Every file is verified against its digest, and
+is always served as a download rather than as a page.
 """
 
 from __future__ import annotations
@@ -26,16 +26,16 @@ _PLAIN: Final = re.compile(r"[^A-Za-z0-9._-]")
 
 
 class Download(Struct, frozen=True, kw_only=True):
-    """``name``: the file name for the reader's disk, made of letters, digits, dots, dashes and underscores."""
+    """A file for the user to download. ``name`` contains only letters, digits, dots, dashes and underscores."""
 
     name: str
     data: bytes
 
 
 def download(database: Database, shelf: FileStore, path: str) -> Download | None:
-    """The file for ``INVOCATION.tar.gz``, ``INVOCATION/logs.tar.gz`` or ``INVOCATION/DOCUMENT``; None if there is none.
+    """Load the file at ``INVOCATION.tar.gz``, ``INVOCATION/logs.tar.gz`` or ``INVOCATION/DOCUMENT``.
 
-    Raises HistoryProblem for an altered file.
+    Return None if there is no such file. Raises HistoryProblem if the file was altered.
     """
     invocation, slash, document = path.partition("/")
     if not slash:
@@ -48,24 +48,27 @@ def download(database: Database, shelf: FileStore, path: str) -> Download | None
 
 
 def _bundle(database: Database, shelf: FileStore, invocation: str) -> Download | None:
+    """Load and verify the evidence bundle of an invocation, or return None if it has none."""
     with database.reading() as connection:
         name = bundle_of(connection, invocation)
     if name is None:
         return None
     data = shelf.read(name)
-    unpack(name, data)  # raises where its bytes are not what its name says
+    unpack(name, data)  # raises if the content does not match the digest
     return Download(name=invocation + BUNDLE, data=data)
 
 
 def _logs(database: Database, shelf: FileStore, invocation: str) -> Download | None:
+    """Load and verify the archive of an invocation's member logs, or return None if it has none."""
     found = logs_of(database, shelf, invocation)
     if found is None:
         return None
-    unpack_logs(*found)  # raises where they are not what we write
+    unpack_logs(*found)  # raises if the archive is invalid
     return Download(name=f"{invocation}-{LOGS}", data=found[1])
 
 
 def _document(database: Database, shelf: FileStore, invocation: str, document: str) -> Download | None:
+    """Load a stored document of an invocation, or return None. Raise HistoryProblem if its digest does not match."""
     row = next((row for row in IndexReader(database).documents(invocation) if row["name"] == document), None)
     if row is None:
         return None

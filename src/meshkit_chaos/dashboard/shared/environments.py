@@ -1,6 +1,6 @@
-"""How runs left their environments, and a warning for each class that was not left clean. Pure.
+"""The state in which runs left each environment class, with a warning for each class that is not clean.
 
-Pages and the metric ``environment_state`` show the same values.
+The pages and the metric ``environment_state`` show the same values.
 """
 
 from __future__ import annotations
@@ -27,7 +27,10 @@ _SENTENCES: Final[dict[EnvironmentName, tuple[str, str]]] = {
 
 
 class UncleanEnvironment(Struct, frozen=True, kw_only=True):
-    """A warning. ``href``: of the invocation that left it so; ``remedy``: what to do."""
+    """A warning about an environment that was not left clean.
+
+    ``href`` links to the invocation responsible, and ``remedy`` explains what to do.
+    """
 
     sentence: str
     day: str
@@ -36,7 +39,10 @@ class UncleanEnvironment(Struct, frozen=True, kw_only=True):
 
 
 def unclean(left: Iterable[EnvironmentClassState], *, here: str) -> tuple[UncleanEnvironment, ...]:
-    """Those that the newest run which touched them did not leave clean. ``here``: the page that links start from."""
+    """Return a warning for each environment class that was left dirty or in an unknown state.
+
+    ``here`` is the path of the page that links are relative to.
+    """
     return tuple(
         UncleanEnvironment(
             sentence=_SENTENCES[one.state][0].format(
@@ -52,9 +58,10 @@ def unclean(left: Iterable[EnvironmentClassState], *, here: str) -> tuple[Unclea
 
 
 class EnvironmentClassState(Struct, frozen=True, kw_only=True):
-    """How the newest run that touched a class of environments left it. ``at``: when that run's invocation began.
+    """The state in which the newest run that touched an environment class left it.
 
-    ``clusters``: those that are still in this state, whatever ran in others since.
+    ``at`` is the start time of that run's invocation. ``clusters`` lists the clusters that are still in this state, whatever
+    has run in other clusters since.
     """
 
     environment_class: str
@@ -65,7 +72,10 @@ class EnvironmentClassState(Struct, frozen=True, kw_only=True):
 
 
 def unclean_clusters(invocations: Iterable[PastInvocation]) -> dict[str, str]:
-    """The clusters that are not clean, by the invocation that left them so. ``invocations``: newest first."""
+    """Return the clusters that are not clean, keyed by the invocation that left them so.
+
+    ``invocations`` must be sorted newest first.
+    """
     touched = by_cluster(one for one in invocations if one.environment != "untouched")
     return {own[0].invocation: name for name, own in touched.items() if name and own[0].environment in _SENTENCES}
 
@@ -73,10 +83,10 @@ def unclean_clusters(invocations: Iterable[PastInvocation]) -> dict[str, str]:
 def environments(
     cells: Iterable[Cell], known: Iterable[PastScenario], clusters: Mapping[str, str]
 ) -> tuple[EnvironmentClassState, ...]:
-    """The state of each class of environments. Results that touched none do not count, such as runs that were refused.
+    """Return the current state of each environment class.
 
-    ``known``: the newest result of every scenario, so that an old dirty environment is still found.
-    ``clusters``: from ``unclean_clusters``.
+    Results that touched no environment, such as rejected runs, are ignored. ``known`` holds the newest result of every
+    scenario, so that an old dirty environment is still found. ``clusters`` comes from ``find_unclean_clusters``.
     """
     newest: dict[str, Cell | PastScenario] = {}
     every: list[Cell | PastScenario] = [*cells, *known]

@@ -1,4 +1,7 @@
-"""Invocations as the columns of a table. Shards of one night share a column, and a night that did not run is a gap. Pure."""
+"""Groups invocations into table columns, one for each nightly run.
+
+The shards of one nightly run share a column, and a nightly run that did not take place is a gap.
+"""
 
 from __future__ import annotations
 
@@ -14,15 +17,17 @@ from meshkit_chaos.history.model import PastInvocation
 from meshkit_chaos.slo import Duration
 
 SHARDS_WITHIN: Final = Duration.parse("4h")
-"""Maximum time between the shards of one night. They have the same subject, and different scenarios."""
+"""The maximum time between the shards of one nightly run, which have the same subject but different scenarios."""
 GAPS_SHOWN: Final = 3
-"""Longest series of nights that did not run with a column for each. A longer one becomes a single column."""
+"""The longest series of missed nightly runs that gets one column each. A longer series becomes a single column."""
 
 
 class NightColumn(Struct, frozen=True, kw_only=True):
-    """One column. ``invocations``: its shards; empty for a night that was due at ``at`` and did not run.
+    """A table column for one nightly run, or for nightly runs that were missed.
 
-    ``subject``: what they tested. ``missed``: the number of nights in a row that did not run, up to ``at``; 0 if this one ran.
+    ``invocations`` holds the shards, and is empty for a nightly run that was due at ``at`` but did not take place. ``subject``
+    identifies the build under test. ``missed`` is the number of consecutive missed nightly runs up to ``at``, or 0 if this one
+    ran.
     """
 
     at: int
@@ -33,13 +38,17 @@ class NightColumn(Struct, frozen=True, kw_only=True):
 
     @property
     def missing(self) -> bool:
+        """Whether the nightly run did not take place."""
         return not self.invocations
 
 
 def night_columns(
     invocations: Sequence[PastInvocation], *, nightly: Nightly | None = None, now: int
 ) -> tuple[NightColumn, ...]:
-    """Columns, newest first, as ``invocations`` are. Gaps need a schedule (``nightly``)."""
+    """Group invocations into one column for each nightly run. Both are sorted newest first.
+
+    Columns for missed nightly runs are added only if there is a schedule (``nightly``).
+    """
     found: list[NightColumn] = []
     for one in invocations:
         last = found[-1] if found else None
@@ -59,7 +68,7 @@ def night_columns(
 
 
 def fold_gaps(columns: Sequence[NightColumn]) -> tuple[NightColumn, ...]:
-    """The same with long gaps as one column, so that weeks without a night push no result out of sight."""
+    """Merge each long series of missed nightly runs into one column, so that it does not push results out of view."""
     found: list[NightColumn] = []
     for missing, several in groupby(columns, key=lambda night: night.missing):
         row = list(several)
@@ -69,12 +78,19 @@ def fold_gaps(columns: Sequence[NightColumn]) -> tuple[NightColumn, ...]:
 
 
 def _same_night(night: NightColumn, one: PastInvocation) -> bool:
-    """Shards have no scenario in common: one that was announced twice belongs to two nights."""
+    """Return whether an invocation is another shard of a nightly run.
+
+    Shards have the same subject, start close together and share no scenario. A scenario that was scheduled twice belongs to two
+    nightly runs.
+    """
     return night.subject == one.subject and night.at - one.at <= SHARDS_WITHIN.ns and night.announced.isdisjoint(one.announced)
 
 
 def _gaps(invocations: Sequence[PastInvocation], nightly: Nightly, *, now: int) -> tuple[NightColumn, ...]:
-    """Scheduled nights since the oldest invocation in which nothing ran before the next one was due."""
+    """Return a column for each scheduled nightly run since the oldest invocation that did not take place.
+
+    A nightly run is missed if nothing ran before the next one was due.
+    """
     came = [one.at for one in invocations if nightly.counts(one.subject)]
     oldest = invocations[-1].at
     missing: list[NightColumn] = []

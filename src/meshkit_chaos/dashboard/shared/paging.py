@@ -1,7 +1,7 @@
-"""Splits nights and rows into pages. Pure.
+"""Splits invocations and table rows into pages.
 
-Nights: a page has the newest invocations before an instant, and every invocation is on exactly one page.
-Rows: a page ends before it is too large for a phone.
+A page of invocations holds the newest ones before a timestamp, and every invocation is on exactly one page. A page of rows ends
+before it becomes too large for a phone.
 """
 
 from __future__ import annotations
@@ -15,13 +15,17 @@ from msgspec import Struct
 from meshkit_chaos.dashboard.shared.nights import SHARDS_WITHIN
 
 PAGE_BYTES: Final = 225_000
-"""Maximum size of the rows of a page. The rest takes less than 60 kB, and a page should stay below 300 kB."""
+"""The maximum size of a page's rows.
+
+The rest of the page takes under 60 kB, and the total should stay below 300 kB.
+"""
 
 
 class PageSpan(Struct, frozen=True, kw_only=True):
-    """The invocations of one page. ``size``: how many. ``older``: where the next older page starts; None if there is none.
+    """The extent of one page of invocations, and the timestamps at which its neighbouring pages start.
 
-    ``later``: there is a newer page, and ``newer`` is where it starts, None for the newest page.
+    ``size`` is the number of invocations. ``older`` is the start of the next older page, or None if there is none. ``later`` is
+    true if there is a newer page. ``newer`` is the start of that page, or None if it is the newest page.
     """
 
     size: int
@@ -31,7 +35,10 @@ class PageSpan(Struct, frozen=True, kw_only=True):
 
 
 def page_span(instants: Sequence[int], before: int | None, *, count: int) -> PageSpan:
-    """The page that starts before an instant. ``instants``: of all invocations, newest first. ``count``: its size, about."""
+    """Return the extent of the page of invocations before a timestamp, or of the newest page if that is None.
+
+    ``timestamps`` are those of all invocations, newest first. ``count`` is the approximate page size.
+    """
     start = 0 if before is None else bisect_left(instants, -before + 1, key=lambda at: -at)
     end = _end(instants, start, count)
     above = tuple(_befores(instants, count=count, until=start))
@@ -44,12 +51,12 @@ def page_span(instants: Sequence[int], before: int | None, *, count: int) -> Pag
 
 
 def page_starts(instants: Sequence[int], *, count: int) -> tuple[int | None, ...]:
-    """Where each page starts, from the newest (None) to the oldest."""
+    """Return the ``before`` timestamp of each page of invocations, from the newest page (None) to the oldest."""
     return tuple(_befores(instants, count=count, until=len(instants))) or (None,)
 
 
 def _befores(instants: Sequence[int], *, count: int, until: int) -> Iterator[int | None]:
-    """Of the pages that start before the position ``until``."""
+    """Yield the ``before`` timestamp of each page that starts before the index ``until``. The first is None."""
     start = 0
     while start < until:
         yield instants[start - 1] if start else None
@@ -57,7 +64,7 @@ def _befores(instants: Sequence[int], *, count: int, until: int) -> Iterator[int
 
 
 def _end(instants: Sequence[int], start: int, count: int) -> int:
-    """Where a page ends: between two nights if possible, and never between equal instants."""
+    """Return the index at which a page ends: between nightly runs if possible, and never between equal timestamps."""
     end = min(start + count, len(instants))
     for place in range(end, min(start + 2 * count, len(instants))):
         if instants[place - 1] - instants[place] > SHARDS_WITHIN.ns:
@@ -68,7 +75,10 @@ def _end(instants: Sequence[int], start: int, count: int) -> int:
 
 
 def row_pages(weights: Sequence[int], *, most: int = PAGE_BYTES) -> tuple[slice, ...]:
-    """Which rows are on which page, by their sizes in bytes (``weights``). At least one page, and no page without a row."""
+    """Split rows into pages by their sizes in bytes, and return a slice for each page.
+
+    There is always at least one page, and no page is empty unless there are no rows.
+    """
     found, first, held = [], 0, 0
     for index, weight in enumerate(weights):
         if held and held + weight > most:

@@ -1,6 +1,7 @@
-"""The path of each page, the same on a server and in an export, and relative links between them. Pure.
+"""The paths of the dashboard's pages, identical on a server and in an export, and relative links to them.
 
-Names become file names that need no quoting in a link and cannot leave their folder (``plain``), and back (``unquoted``).
+``encode_name`` turns a name into a file name that needs no quoting in a link and cannot escape its directory. ``decode_name``
+reverses that.
 """
 
 from __future__ import annotations
@@ -36,20 +37,23 @@ NAVIGATION: Final = (
     (BINARIES, "Binaries"),
     (SEARCH, "Search"),
 )
-"""The pages in the navigation, in their order."""
+"""The pages in the navigation bar, in order."""
 LAST: Final = 2**63 - 1
-"""The largest instant in nanoseconds that a database can hold."""
+"""The largest timestamp that a database can store, in nanoseconds."""
 
 
 def grid(before: int | None = None, part: int = 1) -> str:
-    """The grid of the nights before an instant, or of the newest. Very many scenarios are split into parts."""
+    """Return the path of the Grid page for the nightly runs before a timestamp, or for the newest ones.
+
+    ``part`` selects a page of rows when there are very many scenarios.
+    """
     if before is None:
         return GRID if part == 1 else f"grid/newest-{part}.html"
     return f"grid/before-{before}.html" if part == 1 else f"grid/before-{before}-{part}.html"
 
 
 def part_of_grid(file: str) -> tuple[int | None, int] | None:
-    """The instant and the part in a file name made by ``grid``; None for any other name."""
+    """Return the timestamp and part number in the file name of a Grid page, or None for any other name."""
     place, dash, rest = file.partition("-")
     before, _, part = rest.partition("-") if place == "before" else ("", "", rest)
     if place not in ("newest", "before") or not dash or not all(map(_small_number, filter(None, (before, part)))):
@@ -59,31 +63,33 @@ def part_of_grid(file: str) -> tuple[int | None, int] | None:
 
 
 def _small_number(text: str) -> bool:
+    """Return whether the text consists of ASCII digits and is no longer than the largest timestamp."""
     return text.isascii() and text.isdigit() and len(text) <= len(str(LAST))
 
 
 def deliveries(part: int = 1) -> str:
-    """The first part has the newest deliveries, and those that need a person."""
+    """Return the path of a page of deliveries. The first has the newest ones and those that need attention."""
     return DELIVERIES if part == 1 else f"deliveries/{part}.html"
 
 
 def part_of_deliveries(file: str) -> int | None:
-    """The part in a file name made by ``deliveries``; None for any other name."""
+    """Return the part number in the file name of a page of deliveries, or None for any other name."""
     part = int(file) if _small_number(file) else 1
     return part if part > 1 and deliveries(part) == f"deliveries/{file}.html" else None
 
 
 def scenario(name: str) -> str:
+    """Return the path of a scenario's page."""
     return f"scenario/{plain(name)}.html"
 
 
 def older(scenario_name: str, before: int) -> str:
-    """The results of a scenario before an instant."""
+    """Return the path of the page that lists a scenario's results before a timestamp."""
     return f"older/{plain(scenario_name)}.{before}.html"
 
 
 def named_older(file: str) -> tuple[str, int] | None:
-    """The scenario and the instant in a name made by ``older`` and read by ``unquoted``; None for any other name."""
+    """Return the scenario and timestamp in the decoded file name of a page of older results, or None if invalid."""
     name, dot, before = file.rpartition(".")
     if not (name and dot and _small_number(before) and int(before) <= LAST):
         return None
@@ -91,54 +97,57 @@ def named_older(file: str) -> tuple[str, int] | None:
 
 
 def run(name: str) -> str:
+    """Return the path of a run's page."""
     return f"run/{plain(name)}.html"
 
 
 def invocation(name: str) -> str:
+    """Return the path of an invocation's page."""
     return f"invocation/{plain(name)}.html"
 
 
 def what_if(run_name: str, *, here: str) -> str:
-    """Where a server judges a run by another limit; empty for names that would need quoting."""
+    """Return the relative URL of the API that re-evaluates a run. Empty if the run's id would need quoting."""
     plain_name = run_name.isascii() and run_name.isalnum()
     return "../" * here.count("/") + f"api/v1/runs/{run_name}/what-if" if plain_name else ""
 
 
 def evidence(invocation_name: str, *, here: str) -> str:
-    """Where the bundle of an invocation can be downloaded; empty for names that would need quoting."""
+    """Return the relative download URL of an invocation's bundle. Empty if the invocation's id would need quoting."""
     plain_name = invocation_name.isascii() and invocation_name.isalnum()
     return "../" * here.count("/") + f"evidence/{invocation_name}.tar.gz" if plain_name else ""
 
 
 def logs(invocation_name: str, *, here: str) -> str:
-    """Where the logs of an invocation's members can be downloaded; empty for names that would need quoting."""
+    """Return the relative download URL of an invocation's member logs. Empty if its id would need quoting."""
     return evidence(invocation_name, here=here).replace(".tar.gz", "/logs.tar.gz")
 
 
 def relative(there: str, *, here: str) -> str:
-    """The link from one page to another."""
+    """Return the relative link from the page at ``here`` to the page at ``target``."""
     return "../" * here.count("/") + link(there)
 
 
 def anchor(scenario_name: str) -> str:
-    """The anchor of a scenario on the page of an invocation."""
+    """Return the HTML anchor of a scenario on the page of an invocation."""
     return "scenario-" + plain(scenario_name)
 
 
 def override_anchor(digest: str) -> str:
-    """The anchor of an override on the page of the gate."""
+    """Return the HTML anchor of an override on the Gate page."""
     return f"override-{digest[:12]}"
 
 
 def entry_anchor(seq: int) -> str:
-    """The anchor of an entry of the gate's log there."""
+    """Return the HTML anchor of a gate log entry on the Gate page."""
     return f"entry-{seq}"
 
 
 def plain(name: str) -> str:
-    """A file name for any name: other characters become ``~`` and their bytes in hex, and so do names made of dots only.
+    """Encode any name as a safe file name, replacing each unsafe byte with ``~`` and its hex value.
 
-    A name that would be too long for a file system is cut, and ends with ``~~`` and a hash. ``original`` resolves it.
+    A name that consists only of dots is also encoded. A name that would be too long for a file system is truncated and ends in
+    ``~~`` and a hash. ``resolve_name`` resolves such names.
     """
     quoted = "".join(one if one in _PLAIN else _hex(one) for one in name)
     if len(quoted) > _LONGEST_STEM:
@@ -147,19 +156,20 @@ def plain(name: str) -> str:
 
 
 def unquoted(file: str) -> str:
-    """The name that ``plain`` made this file name of. Other texts may come back unchanged or with a replacement character."""
+    """Reverse ``encode_name`` for a file name. Other text may come back unchanged or with replacement characters."""
     return _QUOTED.sub(lambda found: bytes.fromhex(found[0].replace("~", "")).decode(errors="replace"), file)
 
 
 def original(file: str, names: Iterable[str]) -> str:
-    """Return the name that ``plain`` made this file name of. A name that was cut is looked up among ``names``."""
+    """Return the name that ``encode_name`` turned into this file name, looking up truncated names in ``names``."""
     return next((name for name in names if plain(name) == file), unquoted(file))
 
 
 def link(path: str) -> str:
-    """A path made of plain names as a link; all other characters are dropped."""
+    """Remove every character from a path that is neither a slash nor valid in an encoded name."""
     return "".join(one for one in path if one in _PLAIN or one in "/~")
 
 
 def _hex(text: str) -> str:
+    """Encode each UTF-8 byte of the text as ``~`` followed by two hex digits."""
     return "".join(f"~{byte:02x}" for byte in text.encode("utf-8", "replace"))

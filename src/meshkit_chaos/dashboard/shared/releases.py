@@ -1,7 +1,7 @@
-"""Releases: invocations grouped by one key of their subject. Pure.
+"""Groups invocations into releases by one key of their subject.
 
-The newest release of the trunk comes first, then those of protected branches, then all others, such as those of pull requests;
-within each group the newest first.
+The newest release of the trunk comes first, then the releases of protected branches, and then all others, such as those of pull
+requests. Each group is sorted newest first.
 """
 
 from __future__ import annotations
@@ -19,19 +19,22 @@ from meshkit_chaos.history.clusters import cluster_of
 from meshkit_chaos.history.model import PastInvocation
 
 KEYS: Final = ("version", "branch")
-"""Keys of a subject that usually tell releases apart."""
+"""The subject keys that usually identify a release."""
 TRUNK, PROTECTED, OTHER = range(3)
 BRANCH_COLUMNS: Final = 12
-"""Maximum number of protected branches with a column."""
+"""The maximum number of protected branches that get a column."""
 NEWEST_PER_BRANCH: Final = 15
-"""Newest invocations of each protected branch that are looked at, even if many other branches ran since."""
+"""The number of newest invocations kept for each protected branch, however many other branches ran since."""
 
 Rank = Callable[[str], int]
-"""The name of a branch → ``TRUNK``, ``PROTECTED`` or ``OTHER``."""
+"""A function that classifies a branch name as ``TRUNK``, ``PROTECTED`` or ``OTHER``."""
 
 
 class Release(Struct, frozen=True, kw_only=True):
-    """``invocations``: newest first. ``branch``: the one that built it last; of the first release, the most important one."""
+    """A release with the invocations that tested it, newest first.
+
+    ``branch`` is the branch that built it last or, for the first release, the most important branch that built it.
+    """
 
     name: str
     at: int
@@ -40,35 +43,42 @@ class Release(Struct, frozen=True, kw_only=True):
 
 
 def release_key(invocations: Iterable[PastInvocation], *, wanted: str = "") -> str:
-    """The key that tells releases apart: the wanted one, else the first usual one that any subject has."""
+    """Return the subject key that identifies releases: ``preferred``, or else the first default key that is in use."""
     held = tuple(invocations)
     return wanted or next((one for one in KEYS if any(one in past.subject for past in held)), KEYS[0])
 
 
 def branch_ranks(policy: Policy | None) -> Rank:
-    """The ranks of branches by a policy: its protected branches, of which those named without a glob are the trunk."""
+    """Return a function that classifies branches as trunk, protected or other, according to a policy.
+
+    Protected branches that the policy names without a glob count as the trunk.
+    """
     names = (policy.branches if policy is not None else ()) or USUAL_BRANCHES
     trunks = {one for one in names if not is_glob(one)}
 
     def rank(branch: str) -> int:
+        """Classify a branch as ``TRUNK``, ``PROTECTED`` or ``OTHER``."""
         return TRUNK if branch in trunks else PROTECTED if any(fnmatchcase(branch, one) for one in names) else OTHER
 
     return rank
 
 
 def no_ranks(branch: str) -> int:
-    """Gives all branches the same rank."""
+    """Return ``OTHER`` for every branch, so that no branch takes precedence."""
     del branch
     return OTHER
 
 
 def leading_invocation(invocations: Sequence[PastInvocation], rank: Rank) -> PastInvocation:
-    """The newest invocation of the most important branch. ``invocations``: newest first, at least one."""
+    """Return the newest invocation of the most important branch from a non-empty list, sorted newest first."""
     return min(invocations, key=lambda one: rank(_branch(one)))
 
 
 def releases(invocations: Iterable[PastInvocation], *, key: str, most: int = 5, rank: Rank = no_ranks) -> tuple[Release, ...]:
-    """The first releases, up to ``most``; by branch, every protected one. ``invocations``: newest first."""
+    """Group invocations (newest first) into releases by a subject key, and return the ``limit`` most important.
+
+    When grouping by branch, every protected branch is included, up to ``MAX_BRANCH_COLUMNS``.
+    """
     held = [past for past in invocations if key in past.subject]
     found: dict[str, list[PastInvocation]] = {}
     for past in held:
@@ -86,13 +96,16 @@ def releases(invocations: Iterable[PastInvocation], *, key: str, most: int = 5, 
 
 
 def _of_its_own(invocations: list[PastInvocation], rank: Rank) -> list[PastInvocation]:
-    """Leaves out pull requests of a release that protected branches build, too."""
+    """Drop a release's invocations on unprotected branches, if a protected branch also built the release."""
     own = [one for one in invocations if rank(_branch(one)) != OTHER or not _branch(one)]
     return own if any(map(_branch, own)) else invocations
 
 
 def newest_with_branches(invocations: Sequence[PastInvocation], *, newest: int, rank: Rank) -> tuple[PastInvocation, ...]:
-    """The newest invocations, and the newest of each protected branch in each cluster, so that the others do not hide it."""
+    """Return the ``newest`` invocations, plus the newest ones of each protected branch in each cluster.
+
+    This prevents busy branches from hiding a protected branch.
+    """
     seen: Counter[tuple[str, str]] = Counter()
     found = []
     for number, one in enumerate(invocations):

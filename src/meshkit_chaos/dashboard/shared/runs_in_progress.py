@@ -1,8 +1,8 @@
-"""Follows runs in progress by reading the journals that are being written.
+"""Follows runs in progress by reading their journals as they are written.
 
-Takes a results folder, or a folder of them. The journals belong to other processes, so only whole lines are read, in bounded
-pieces, and no link is followed. No lock is taken: even a short one could keep a watchdog from taking over. A run is in progress
-while its journal has no end and was written to in the last hour.
+The input is a results directory, or a directory that contains several. The journals belong to other processes, so only complete
+lines are read, in bounded chunks, and symbolic links are not followed. No lock is taken, because even a brief lock could
+prevent a watchdog from taking over. A run is in progress while its journal has no end and was written to within the last hour.
 """
 
 from __future__ import annotations
@@ -26,18 +26,21 @@ from meshkit_chaos.slo import Duration
 from meshkit_chaos.slo.codec import encode
 
 MAX_RUNS: Final = 50
-"""Runs that are followed at once, the newest."""
+"""The maximum number of runs that are followed at once. The newest are chosen."""
 CRASHED_AFTER: Final = Duration.parse("1h")
-"""A run without an end that was silent for this long has crashed, and is no longer shown."""
+"""The time without journal writes after which an unfinished run is considered crashed, and is no longer shown."""
 MAX_SILENCE: Final = Duration.parse("30s")
-"""Silence after which a watchdog ends a run."""
+"""The time without activity after which a watchdog ends a run."""
 _PIECE: Final = 256 * 1024
 _LONGEST_LINE: Final = 8 * 2**20
 _LONGEST_TEXT: Final = 300
 
 
 class LiveLine(Struct, frozen=True, kw_only=True):
-    """One event of a run as people read it. ``key``: of the run. ``alarm``: it is bad news."""
+    """One event of a run in progress, formatted for display.
+
+    ``key`` identifies the run. ``alarm`` is true if the event reports a problem.
+    """
 
     key: str
     seconds: float
@@ -47,7 +50,10 @@ class LiveLine(Struct, frozen=True, kw_only=True):
 
 
 class RunInProgress(Struct, frozen=True, kw_only=True):
-    """The state of a run. ``silent``: for how many seconds it wrote nothing, 0 unless that is suspiciously long."""
+    """The current state of a run in progress.
+
+    ``silent`` is the number of seconds since its last journal write, or 0 unless that is suspiciously long.
+    """
 
     key: str
     scenario: str
@@ -60,7 +66,7 @@ class RunInProgress(Struct, frozen=True, kw_only=True):
 
 
 class JournalFollower:
-    """Reads one journal, piece by piece."""
+    """An incremental reader of one run's journal, which tracks the progress of the run."""
 
     def __init__(self, folder: Path, key: str) -> None:
         self._folder, self._path = folder, folder / JOURNAL
@@ -76,10 +82,11 @@ class JournalFollower:
 
     @property
     def ended(self) -> bool:
+        """Whether the end of the run has been read from the journal."""
         return bool(self._progress.ended)
 
     def underway(self, *, now: int) -> RunInProgress:
-        """The state of the run, by what was read so far."""
+        """Return the state of the run, based on the journal entries read so far."""
         quiet = now - (last_written(self._folder) or 0)
         return RunInProgress(
             key=self.key,
@@ -93,7 +100,7 @@ class JournalFollower:
         )
 
     def more(self) -> list[LiveLine]:
-        """Read the rest of the journal, and return the new lines that matter."""
+        """Read the new journal entries, and return the important events among them."""
         lines: list[LiveLine] = []
         while not self.broken and (piece := self._piece()):
             entries, good, _ = read_lines(piece, first=self._count)
@@ -106,7 +113,10 @@ class JournalFollower:
         return lines
 
     def _piece(self) -> bytes:
-        """The next whole lines. A journal with a line that has no end or cannot be read is marked as broken."""
+        """Read the next chunk of complete lines from the journal.
+
+        The journal is marked as broken if it is not a readable regular file, or if the first of these lines is invalid.
+        """
         try:
             descriptor = os.open(self._path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK)
         except OSError:
@@ -126,6 +136,7 @@ class JournalFollower:
         return b"" if self.broken else whole
 
     def _take(self, entry: ev.Entry, lines: list[LiveLine]) -> None:
+        """Update the run's progress with a journal entry, and append the event to ``lines`` if it is important."""
         if self._began is None:
             self._began = entry.t
         if isinstance(entry.event, ev.RunStarted):
@@ -147,7 +158,7 @@ class JournalFollower:
 
 
 def last_written(folder: Path) -> int | None:
-    """When the journal of a run was last written, in wall-clock ns; None if there is no journal."""
+    """Return when a run's journal was last written, in wall-clock nanoseconds, or None if there is no journal."""
     try:
         found = (folder / JOURNAL).lstat()
     except OSError:
@@ -156,7 +167,7 @@ def last_written(folder: Path) -> int | None:
 
 
 def recent_runs(results: Path, *, now: int) -> list[tuple[str, Path]]:
-    """Runs whose journal changed within ``CRASHED_AFTER``, newest first: their key and their folder."""
+    """Return the key and directory of each run whose journal changed within ``CRASHED_AFTER``, newest first."""
     found = [
         (at, folder.relative_to(results).as_posix(), folder)
         for out in _outs(results)
@@ -167,6 +178,7 @@ def recent_runs(results: Path, *, now: int) -> list[tuple[str, Path]]:
 
 
 def _outs(results: Path) -> Iterator[Path]:
+    """Yield the root and its direct subdirectories if they hold results, skipping linked subdirectories."""
     if (results / LOG).is_file():
         yield results
     try:
@@ -177,6 +189,7 @@ def _outs(results: Path) -> Iterator[Path]:
 
 
 def _folders(out: Path) -> Iterator[Path]:
+    """Yield the run directories with a journal in a results directory, skipping paths through symbolic links."""
     for journal in sorted(out.glob(f"runs/*/*/{JOURNAL}")):
         inside = journal.relative_to(out)
         if not any((out / part).is_symlink() for part in inside.parents if part.parts):
@@ -184,21 +197,27 @@ def _folders(out: Path) -> Iterator[Path]:
 
 
 class LiveUpdate(Struct, frozen=True, kw_only=True):
-    """The state of each run, and the lines since the last update. Runs that had ended before they were first seen have none."""
+    """The state of each run in progress, and the events since the last update.
+
+    Runs that had already ended when they were first seen contribute no events.
+    """
 
     runs: tuple[RunInProgress, ...]
     lines: tuple[LiveLine, ...]
 
 
 class RunWatcher:
-    """Follows every run below a folder, for one reader. It needs no thread."""
+    """A poller that follows every run below a directory for one client. It needs no thread of its own."""
 
     def __init__(self, folder: Path, clock: Clock) -> None:
         self._folder, self._clock = folder, clock
         self._followers: dict[str, JournalFollower] = {}
 
     def look(self) -> LiveUpdate:
-        """Read what is new. Raises nothing: a run that cannot be read says so in its state."""
+        """Read the new journal entries of all recent runs, and return their states and new events.
+
+        This never raises. A run whose journal cannot be read reports that in its state.
+        """
         now = self._clock.wall_ns()
         there = recent_runs(self._folder, now=now)
         known = self._followers
@@ -210,7 +229,10 @@ class RunWatcher:
 
 
 def server_sent_events(look: LiveUpdate, *, last: tuple[RunInProgress, ...] | None) -> Iterator[str]:
-    """An update as server-sent events; if nothing is new, a comment that keeps the connection alive."""
+    """Yield an update as server-sent events, or a keep-alive comment if nothing is new.
+
+    ``last`` holds the run states that were sent previously.
+    """
     for line in look.lines:
         yield f"event: line\ndata: {encode(line).decode()}\n\n"
     if look.runs != last:

@@ -1,4 +1,4 @@
-"""What all kinds of channels have in common as values: an id, how the server is reached, and what may be sent there. Pure."""
+"""The base class for the settings of all notification channels, and their connection settings."""
 
 from __future__ import annotations
 
@@ -14,10 +14,10 @@ if TYPE_CHECKING:
 
 
 class Channel(Struct, frozen=True, kw_only=True):
-    """One channel of the routes file, every default filled in. Each kind adds its own keys.
+    """The base class for the settings of a notification channel, with defaults filled in.
 
-    ``keeps_tickets``: it is a tracker, which has one ticket for each cause and takes only what has a cause and an end.
-    ``forgets``: what goes on must be sent there at each occasion, or it counts as over.
+    ``keeps_tickets``: the channel is an issue tracker, which has one ticket for each failure cause and accepts only events that
+    have a cause and an end. ``forgets``: the channel treats a failure as over unless it is sent again each time that it occurs.
     """
 
     keeps_tickets: ClassVar[bool] = False
@@ -27,8 +27,8 @@ class Channel(Struct, frozen=True, kw_only=True):
     reach: ServerReach = ServerReach()
 
     def open(self, context: SenderContext) -> Sender:
-        """Something that sends, which is the caller's to close. Only now is the code that sends imported.
+        """Import and create the channel's sender, which the caller must close.
 
-        Raises CannotRun where a secret, a certificate or the repository is missing.
+        Raises CannotRun if a secret, a certificate or the repository is missing.
         """
         raise NotImplementedError

@@ -1,6 +1,6 @@
-"""The keys that channels have in common in the routes file, and what is checked of them. Pure.
+"""The keys that all channels share in the routes file, and their lint checks.
 
-Refuses a secret that is written where a reference to one belongs, without repeating it.
+A literal secret in place of a secret reference is rejected, without being repeated in the error.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ _ADDRESS: Final = re.compile(r"(?P<scheme>https?)://(?P<host>\[[0-9a-fA-F:.]+\]|
 
 
 def no_secret(value: Any) -> Any:
-    """A text where a mapping belongs may well be the secret itself: it is refused without being repeated."""
+    """Reject a string given in place of a secret reference, without repeating it, because it may be the secret."""
     if not isinstance(value, str):
         return value
     said = (
@@ -37,6 +37,7 @@ def no_secret(value: Any) -> Any:
 
 
 def _no_userinfo(value: str) -> str:
+    """Reject a URL that contains a user name or password."""
     if not _USERINFO.match(value):
         return value
     said = "the URL contains a user name or password"
@@ -49,35 +50,37 @@ Secret = Annotated[ReferenceText, BeforeValidator(no_secret)]
 
 
 class ChannelKeys(Strict):
-    """What stands below the name of a kind of channel. Each kind adds its own keys, and turns them into its value."""
+    """The base model for a channel's keys in the routes file. Each kind of channel adds its own keys."""
 
     timeout: Span | None = key("The timeout of one request.", default=TIMEOUT)
     tls: TlsText | None = key("TLS certificates, with paths relative to this file.")
 
     @abstractmethod
     def settings(self, name: str) -> Channel:
-        """The channel of this id, every default filled in."""
+        """Convert the parsed keys to the settings of the channel ``name``, with defaults filled in."""
 
     def lint(self, *, at: At) -> None:
-        """Find what is wrong with keys that the grammar admits. ``at``: where they stand."""
+        """Report problems that schema validation does not catch. ``at`` is the position of the keys in the file."""
         if self.tls is not None and (self.tls.certificate is None) != (self.tls.key_file is None):
             at.below("tls").say("MC403", "a client certificate and its key must be set together", hint="set both")
 
     def reach(self) -> ServerReach:
+        """Return the channel's timeout and TLS settings, with defaults filled in."""
         return ServerReach(timeout=self.timeout or ServerReach().timeout, tls=_tls(self.tls))
 
 
 def reference(text: ReferenceText) -> SecretRef:
+    """Convert a parsed ``{env: …}`` or ``{file: …}`` mapping to a secret reference."""
     return SecretRef(env=text.env or "", file=text.file or "")
 
 
 def base_address(url: str) -> str:
-    """An address that paths are appended to."""
+    """Strip trailing slashes from a URL, so that paths can be appended."""
     return url.rstrip("/")
 
 
 def lint_address(url: str | None, *, at: At) -> None:
-    """An address must be one, and what is sent to another machine must travel encrypted."""
+    """Report a URL that is malformed, or that uses plain HTTP to reach another machine."""
     if url is None:
         return
     found = _ADDRESS.match(url)
@@ -92,12 +95,13 @@ def lint_address(url: str | None, *, at: At) -> None:
 
 
 def lint_login(user: str | None, password: object, *, at: At) -> None:
+    """Report a user without a password, or a password without a user."""
     if (user is None) != (password is None):
         at.say("MC403", "`user` needs `password`, and `password` needs `user`", hint="set both")
 
 
 def loopback(host: str) -> bool:
-    """Whether a host is this machine itself, as far as its name tells."""
+    """Return whether a host name or IP address refers to this machine, without resolving it."""
     if host == "localhost" or host.endswith(".localhost"):
         return True
     try:
@@ -107,6 +111,7 @@ def loopback(host: str) -> bool:
 
 
 def _tls(text: TlsText | None) -> TlsFiles | None:
+    """Convert the parsed ``tls`` keys to TLS file settings."""
     if text is None:
         return None
     return TlsFiles(ca=text.ca or "", certificate=text.certificate or "", key=text.key_file or "", insecure=bool(text.insecure))

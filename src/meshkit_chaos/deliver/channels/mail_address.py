@@ -1,7 +1,7 @@
-"""A mail address as people copy it: ``bo@example.com``, ``Bo Müller <bo@example.com>``, ``mailto:bo@example.com``.
+"""Parsing and validation of email addresses.
 
-Takes the text; gives the address, its domain in ASCII (IDNA). Refuses, as ValueError with the reason, what not every server
-takes. Pure.
+Accepted forms are ``bo@example.com``, ``Bo Müller <bo@example.com>`` and ``mailto:bo@example.com``. The domain is converted to
+ASCII (IDNA). Forms that some mail servers do not accept raise ValueError.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ _LOCAL: Final = re.compile(r"[A-Za-z0-9.!#$%&'*+/=?^_`{|}~-]+")
 
 
 def mail_address(text: str) -> Address:
-    """Raises ValueError, with the reason as a phrase."""
+    """Parse an email address with an optional display name. Raises ValueError with the reason as a phrase."""
     found = _IN_BRACKETS.fullmatch(text)
     name = " ".join(found["name"].strip().strip('"').split()) if found else ""
     local, at, domain = (found["address"] if found else text).strip().removeprefix("mailto:").rpartition("@")
@@ -33,7 +33,7 @@ def mail_address(text: str) -> Address:
 
 
 def plain_address(text: str) -> str:
-    """The address alone; a text that is none stays as it is."""
+    """Return the bare email address in a text, or the text unchanged if it is not a valid address."""
     try:
         return mail_address(text).addr_spec
     except ValueError:

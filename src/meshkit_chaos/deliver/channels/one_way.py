@@ -1,4 +1,4 @@
-"""What channels have in common that only take messages: nothing can be looked up, changed or answered there."""
+"""Shared code for send-only channels, in which a message cannot be looked up, edited or replied to."""
 
 from __future__ import annotations
 
@@ -15,9 +15,10 @@ _SHORTEST_SECRET: Final = 9
 
 
 class OneWay:
-    """The part of ``sending.Sender`` that they share. Unsure, they send again: a message twice is less harm than none.
+    """The base class for senders whose channel cannot be queried for delivered messages.
 
-    ``CANNOT_LOOK``: why nothing can be looked up, in words for people.
+    If an outcome is unknown, they send again, because a duplicate does less harm than a lost message. ``NO_LOOKUP_REASON``
+    explains to users why there is no lookup.
     """
 
     __slots__ = ()
@@ -25,24 +26,27 @@ class OneWay:
 
     @property
     def when_unsure(self) -> Literal["repeat"]:
+        """The policy after an attempt with an unknown outcome, which is always to send again."""
         return "repeat"
 
     @property
     def lag(self) -> Duration:
+        """The delay until a lookup can find a sent message, which is zero because there is no lookup."""
         return Duration(0)
 
     def look(self, action: Action, thread: Sequence[Delivery]) -> Look:
+        """Return ``LookupFailed``, because this channel cannot be queried for delivered messages."""
         del action, thread
         return CannotLook(why=self.CANNOT_LOOK)
 
     def close(self) -> None:
-        """Nothing is kept open."""
+        """Do nothing, because the sender keeps no connection open."""
 
 
 def secret_address(url: SecretRef, context: SenderContext, *, of: str) -> str:
-    """An address that is a secret. It is taken out of texts in part too: a server may repeat only its path.
+    """Read a secret URL, and register its parts for redaction, because a server may repeat only the path.
 
-    Raises CannotRun where it cannot be read.
+    Raises CannotRun if the secret cannot be read.
     """
     address = context.secrets.read(url, what=f"the URL of {of}")
     rest = address.removeprefix(host_of(address))

@@ -1,4 +1,4 @@
-"""How each channel knows the people and teams that scenarios name as owners. Pure."""
+"""The accounts that scenario owners (people and teams) have in each notification channel."""
 
 from __future__ import annotations
 
@@ -23,11 +23,12 @@ class OwnerText(Strict):
     teams: Line | None = key("The email address that identifies the user in Teams.", examples=["ann@example.com"])
 
     def settings(self, name: str) -> Owner:
+        """Convert the parsed accounts to the ``Owner`` with this name."""
         return Owner(name=name, **{channel: known for channel, known in vars(self).items() if known})
 
 
 def lint_owners(owners: Sequence[Owner], channels: Sequence[Channel], *, at: At) -> None:
-    """Find addresses that mail could not go to. Where no mail is sent, they keep nothing from working."""
+    """Report owners' invalid email addresses, as errors if there is an email channel and otherwise as warnings."""
     mailed = any(isinstance(channel, Email) for channel in channels)
     for owner in owners:
         if owner.email:

@@ -13,7 +13,7 @@ TIMEOUT: Final = "10s"
 
 
 class ServerReach(Struct, frozen=True, kw_only=True):
-    """How a server is reached, for every channel that is one."""
+    """The timeout and TLS files for connecting to a channel's server."""
 
     timeout: Duration = Duration.parse(TIMEOUT)
     tls: TlsFiles | None = None

@@ -1,4 +1,4 @@
-"""What the senders of a routes file share, whatever kind of channel each is."""
+"""The dependencies that the senders of all notification channels share."""
 
 from __future__ import annotations
 
@@ -17,8 +17,10 @@ from meshkit_chaos.measure.access import SourceSecrets
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SenderContext:
-    """``folder``: that of the routes file, which its files are relative to. ``variables``: in which a workflow says where it
-    runs.
+    """The dependencies for creating a channel's sender: secrets, clock, rules and owners.
+
+    ``folder``: the directory of the routes file, which paths are relative to. ``variables``: the environment variables, in
+    which a CI workflow names its repository.
     """
 
     secrets: SourceSecrets
@@ -29,5 +31,5 @@ class SenderContext:
     variables: Mapping[str, str] = field(default_factory=lambda: os.environ)
 
     def exchange(self, reach: ServerReach, headers: Mapping[str, str] | None = None) -> HttpExchange:
-        """Requests to a channel's server. Raises CannotRun where its certificates cannot be used."""
+        """Create an HTTP client for a channel's server. Raises CannotRun if its certificates are unusable."""
         return open_exchange(reach, secrets=self.secrets, folder=self.folder, clock=self.clock, headers=headers)

@@ -1,6 +1,6 @@
-"""The table of channels: every kind with its key in the routes file. Pure.
+"""The registry of all kinds of notification channels, each with its key in the routes file.
 
-Whatever else is to be known of a kind stands in its folder, so that nobody else asks which one a channel is of.
+Everything else about a kind is in its own package, so that no other code has to check a channel's kind.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from meshkit_chaos.scenario.grammar_values import Identifier, key, needed
 
 
 def _no_address(value: Any) -> Any:
-    """The address of a webhook is itself a secret."""
+    """Reject a string given in place of a channel's settings, without repeating it: a webhook URL is a secret."""
     if not isinstance(value, str):
         return value
     said = "expected the channel's settings, not a string; if the string is a URL with a token, rotate the token now"
@@ -55,23 +55,26 @@ class ChannelText(Strict):
 
     @classmethod
     def kinds(cls) -> tuple[str, ...]:
+        """Return the keys that select a kind of channel, such as ``slack`` and ``email``."""
         return tuple(name for name in cls.model_fields if name != "id")
 
     @model_validator(mode="after")
     def _is_one(self) -> ChannelText:
+        """Validate that exactly one kind of channel is set."""
         exactly_one(self, self.kinds())
         return self
 
     def settings(self) -> Channel:
-        """The channel as a value, every default filled in."""
+        """Convert the parsed channel to its settings, with defaults filled in."""
         channel: Channel = getattr(self, self._kind()).settings(self.id)
         return channel
 
     def lint(self, *, at: At) -> None:
-        """Find what is wrong with a channel that the grammar admits. ``at``: where it stands."""
+        """Report problems that schema validation does not catch. ``at`` is the position of the channel in the file."""
         getattr(self, self._kind()).lint(at=at.below(self._kind()))
 
     def _kind(self) -> str:
+        """Return the key of the kind of channel that is set, such as ``slack``."""
         return next(name for name in self.kinds() if getattr(self, name) is not None)
 
 

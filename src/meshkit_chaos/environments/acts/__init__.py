@@ -1,1 +1,1 @@
-"""Acts on a member that several kinds share: the operator's own levers, and signals to one of its processes."""
+"""One-off actions on a member that several environment kinds share: named levers, and signals to one process."""

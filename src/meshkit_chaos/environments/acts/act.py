@@ -1,6 +1,7 @@
-"""What is done to a member once and undone once, layer by layer, where a holder keeps something in force.
+"""The interfaces for actions, which are applied to a member once per layer and undone once.
 
-It remembers nothing but what it writes into its notes: another process may undo it.
+By contrast, a condition handler keeps a state in force continuously. An action keeps no state apart from the files in its state
+directory, so another process can undo it.
 """
 
 from __future__ import annotations
@@ -22,31 +23,37 @@ C_contra = TypeVar("C_contra", contravariant=True)
 
 
 class Hands(Protocol):
-    """How an environment reaches a member, and runs what its operator allowed."""
+    """The operations that an action needs from an environment: checking a member, and running allowed commands."""
 
     async def check(self, member: str, check: Check, timeout: Duration) -> CheckResult:  # noqa: ASYNC109  # part of the check
         ...
 
     async def operate(self, member: str, argv: tuple[str, ...], *, what: str, within: Duration, undoes: bool) -> Ended:
-        """Raises EnvironmentProblem where it cannot be run, or does not end."""
+        """Run an allowed command for a member. ``undoes`` marks a command that reverts a fault.
+
+        Raises EnvironmentProblem if the command cannot be run or times out.
+        """
         ...
 
 
 class NearHands(Hands, Protocol):
-    """Of an environment that started its members itself."""
+    """Member access in an environment that started its members itself, so it can also connect to and restart them."""
 
     async def connect(self, host: str, port: int) -> Streams:
-        """To an address of the mesh, wherever that is. Raises OSError."""
+        """Open a TCP connection to a member's address, in whichever network it is. Raises OSError."""
         ...
 
     async def restart(self, member: str) -> None:
-        """As a service manager does it. Whether it is ready again, nobody waits for."""
+        """Restart a member as a service manager would, without waiting for it to become ready."""
         ...
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MemberLayer:
-    """One member, and one layer on it. ``notes``: a folder of this layer alone. ``running``: the member's processes now."""
+    """Everything that an action needs to apply one layer of a fault to one member.
+
+    ``state_dir`` is a directory for this layer alone. ``running`` returns the member's current processes.
+    """
 
     spec: MemberSpec
     notes: Path
@@ -57,20 +64,26 @@ class MemberLayer:
 
 
 class Acting(Protocol[C_contra]):
-    """Every method may be called twice, or after one that was broken off by a kill. They raise EnvironmentProblem."""
+    """The implementation of one kind of action on a member.
+
+    Every method may be called twice, or after a call that was interrupted by a kill. Methods raise EnvironmentProblem.
+    """
 
     async def refuse(self, place: MemberLayer, condition: C_contra) -> None:
-        """Raise where it cannot be done, or could not be seen: nothing was written or done yet."""
+        """Raise EnvironmentProblem if the action is impossible or could not be verified. Called before any change."""
         ...
 
     async def do(self, place: MemberLayer, condition: C_contra) -> None:
-        """Return once it is done."""
+        """Apply the action, and return once it is complete."""
         ...
 
     async def undo(self, place: MemberLayer, condition: C_contra) -> None:
-        """Return once nothing of it is left, whatever of it was done."""
+        """Undo the action, even if it was only partly applied, and return once nothing of it remains."""
         ...
 
     async def look(self, place: MemberLayer, condition: C_contra, *, undone: bool) -> Mapping[Figure, float] | None:
-        """What is truly there of it, in figures; None where nothing is. ``undone``: it should be nothing."""
+        """Return measurements of the action's current effect, or None if it has none.
+
+        ``undone`` means that the action was undone, so no effect is expected.
+        """
         ...

@@ -1,7 +1,7 @@
-"""Acts on members: written down before they are done, done, looked at, and undone, by whoever comes.
+"""Apply, measure and undo actions on members, recording each on disk first so that any process can undo it.
 
-Each layer is a folder of its own, with the call that made it and what the act noted. Once undone it is kept under another name,
-which needs no space on any disk: what comes back late is then still known for what it is, and can be undone again.
+Each layer has its own directory, with the call that created it and the action's state. When a layer is undone, its record is
+renamed, which needs no disk space. An effect that appears late can then still be recognised and undone again.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ Running = Callable[[], Mapping[str, tuple[MarkedProcess, ...]]]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Layer:
-    """One that was begun. ``undone``: it was taken back since."""
+    """A recorded action on a member. ``undone`` is true if it has been undone since."""
 
     call: Impose
     place: MemberLayer
@@ -45,18 +45,22 @@ class _Layer:
 
     @property
     def act(self) -> Acting[Any]:
+        """The handler for this layer's kind of action."""
         return ACTS[condition_name(self.call.condition)]
 
 
 class MemberActs:
-    """``folder``: where they are written down; ``running``: the processes of members now, where they are known at all."""
+    """The actions applied to an environment's members, recorded on disk so that any process can undo them.
+
+    ``folder`` is where they are recorded. ``running`` returns the members' current processes, if the environment knows them.
+    """
 
     def __init__(self, folder: Path, description: EnvironmentDescription, running: Running, hands: Hands) -> None:
         self._folder = folder / _FOLDER
         self._description, self._running, self._hands = description, running, hands
 
     async def change(self, call: Impose | Lift, spec: MemberSpec) -> None:
-        """Do it or undo it, and return once it is so. Done twice it is done once."""
+        """Apply or undo an action on a member, and return once that is complete. The call is idempotent."""
         place = self._place(spec, hashlib.sha256(call.layer.encode()).hexdigest()[:32])
         known = _layer(place)
         if isinstance(call, Lift):
@@ -70,7 +74,10 @@ class MemberActs:
         await act.do(place, call.condition)
 
     async def seen(self, spec: MemberSpec, *, frozen: bool) -> dict[str, Reading]:
-        """By layer, what is truly there now, whether or not it was undone. ``frozen``: the member is paused."""
+        """Return the current effect of each recorded layer on a member, including layers that were undone.
+
+        ``frozen`` means that the member is paused.
+        """
         found = {}
         for layer in self._layers(spec):
             figures = await layer.act.look(replace(layer.place, frozen=frozen), layer.call.condition, undone=layer.undone)
@@ -79,9 +86,10 @@ class MemberActs:
         return dict(sorted(found.items()))
 
     async def _found(self, call: Lift, place: MemberLayer) -> _Layer | None:
-        """What is in force although nothing here tells who did it: another machine's run, whose record names the lever.
+        """Return a layer for a named lever that is in effect but has no local record, or None.
 
-        It is written down where that is possible, so that it is seen for as long as it is not undone.
+        This happens when a run on another machine applied the lever. The layer is recorded if possible, so that it stays
+        visible until it is undone.
         """
         if not call.named:
             return None
@@ -93,7 +101,10 @@ class MemberActs:
         return _Layer(call=done, place=place, undone=False)
 
     async def _undo(self, layer: _Layer) -> None:
-        """One that was undone and shows nothing is left alone. Of equal ones the newest is enough to know a late effect by."""
+        """Undo a layer, unless it was undone before and shows no effect.
+
+        Other undone layers with the same condition are deleted, because the newest is enough to recognise a late effect.
+        """
         if layer.undone and await layer.act.look(layer.place, layer.call.condition, undone=True) is None:
             return
         await layer.act.undo(layer.place, layer.call.condition)
@@ -105,11 +116,13 @@ class MemberActs:
                 shutil.rmtree(other.place.notes, ignore_errors=True)
 
     def _layers(self, spec: MemberSpec) -> Iterator[_Layer]:
+        """Return all recorded layers of a member, including undone ones."""
         folder = self._folder / spec.name
         names = sorted(entry.name for entry in folder.iterdir()) if folder.exists() else []
         return (layer for name in names if (layer := _layer(self._place(spec, name))) is not None)
 
     def _place(self, spec: MemberSpec, name: str) -> MemberLayer:
+        """Build the action context for the layer whose directory is called ``name``."""
         return MemberLayer(
             spec=spec,
             notes=self._folder / spec.name / name,
@@ -120,6 +133,7 @@ class MemberActs:
 
     @staticmethod
     def _write(notes: Path, call: Impose) -> None:
+        """Record a call durably in a fresh state directory, before it is applied. Raises EnvironmentProblem."""
         try:
             shutil.rmtree(notes, ignore_errors=True)
             notes.mkdir(parents=True, mode=0o700)
@@ -130,7 +144,7 @@ class MemberActs:
 
 
 def _layer(place: MemberLayer) -> _Layer | None:
-    """None where none was begun. One that was never wholly written was never done."""
+    """Load a layer's record, or return None if there is none. An incomplete record means that it was never applied."""
     for name in (_DONE, _UNDONE):
         try:
             call = decode((place.notes / name).read_bytes(), Impose)

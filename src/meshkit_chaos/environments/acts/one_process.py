@@ -1,7 +1,7 @@
-"""One process of a member, with all that it started, is killed, asked to end, or frozen; the member's main process stays.
+"""Kill, stop or pause one child process of a member with its descendants, leaving the main process running.
 
-Who was hit is noted first, by pid and start time, so whoever undoes it knows them. What died is the keeper's to start again:
-where none does, the whole member is ended, to be started anew.
+The targeted processes are recorded first, by pid and start time, so that any process can undo the action. The member's
+supervisor is expected to restart what died. If it does not, the whole member is killed so that it can be started afresh.
 """
 
 from __future__ import annotations
@@ -28,17 +28,18 @@ _LOOK_EVERY_S: Final = 0.01
 _SEARCH_EVERY_S: Final = 0.1
 _OBEYS_WITHIN: Final = Duration(2 * 10**9)
 _KEEPER_WITHIN: Final = Duration(12 * 10**9)
-"""How long a keeper may take to start again what died: Patroni looks every ten seconds."""
+"""How long a supervisor may take to restart a dead process. Patroni checks every ten seconds."""
 
 
 class ProcessHits:
-    """Acts as ``ProcessHit`` says."""
+    """The action handler that kills, stops or pauses one child process of a member, as a ``ProcessHit`` specifies."""
 
     async def refuse(self, place: MemberLayer, condition: ProcessHit) -> None:
+        """Raise EnvironmentProblem unless exactly one child process of the member matches the condition."""
         _chosen(place, place.running(), condition)
 
     async def do(self, place: MemberLayer, condition: ProcessHit) -> None:
-        """Who was hit once is hit again, and nobody in its place."""
+        """Signal the matching process and its descendants. A repeated call targets the same processes, not replacements."""
         if not (hit := _noted(place)):
             running = place.running()
             hit = _family(_chosen(place, running, condition), running)
@@ -46,7 +47,7 @@ class ProcessHits:
         if condition.act == "stop":
             await _end(place, hit)
             return
-        while True:  # what it starts before it is frozen is its own as well
+        while True:  # also catch children forked before the freeze
             await _signal(place, hit, signal.SIGSTOP)
             more = [one for one in _with_children(hit, place.running()) if one.identity not in _identities(hit)]
             if not more:
@@ -57,6 +58,10 @@ class ProcessHits:
             await _signal(place, hit, signal.SIGKILL)
 
     async def undo(self, place: MemberLayer, condition: ProcessHit) -> None:
+        """Resume the targeted processes, and after a kill or stop, wait for the supervisor to restart them.
+
+        If the supervisor does not do so in time, the whole member is killed.
+        """
         await _signal(place, _noted(place), signal.SIGCONT)
         if condition.act == "pause" or not _noted(place):
             return
@@ -66,6 +71,7 @@ class ProcessHits:
             await _until(lambda: not place.running(), _OBEYS_WITHIN, every_s=_SEARCH_EVERY_S)
 
     async def look(self, place: MemberLayer, condition: ProcessHit, *, undone: bool) -> Mapping[Figure, float] | None:
+        """Count the targeted processes and how many still run, or after an undo, how many are still frozen."""
         del condition
         hit = _noted(place)
         there = _there(hit)
@@ -78,12 +84,15 @@ class ProcessHits:
 
 
 def _is_kept(running: Sequence[MarkedProcess], condition: ProcessHit) -> bool:
-    """Whether it runs again; where the whole member is gone, that is to be started first."""
+    """Return whether a matching process runs again, or the whole member is down and must be started first."""
     return not running or bool(_fitting(running, condition))
 
 
 def _chosen(place: MemberLayer, running: Sequence[MarkedProcess], condition: ProcessHit) -> MarkedProcess:
-    """The one that is meant. Raises EnvironmentProblem where none is, or several are, or the member itself."""
+    """Return the one child process that matches the condition.
+
+    Raises EnvironmentProblem if none or several match, or if only the member's main process does.
+    """
     fitting = _fitting(running, condition)
     words = " and ".join(
         text for text in (condition.program, condition.arguments and f"the pattern {condition.arguments!r}") if text
@@ -105,20 +114,21 @@ def _chosen(place: MemberLayer, running: Sequence[MarkedProcess], condition: Pro
 
 
 def _fitting(running: Sequence[MarkedProcess], condition: ProcessHit) -> list[MarkedProcess]:
-    """Those that fit, without those that another one of them started. The main process is none of them."""
+    """Return the processes that match the condition, excluding the main process and descendants of other matches."""
     fitting = [process for process in running[1:] if _fits(process, condition)]
     of_others = _identities(one for process in fitting for one in _family(process, running)[1:])
     return [process for process in fitting if process.identity not in of_others]
 
 
 def _fits(process: MarkedProcess, condition: ProcessHit) -> bool:
+    """Return whether a process has the program name and the argument pattern that the condition specifies."""
     if condition.program and condition.program not in _names(process):
         return False
     return not condition.arguments or re.search(condition.arguments, " ".join(processes.words_of(process.pid))) is not None
 
 
 def _names(process: MarkedProcess) -> frozenset[str]:
-    """A program is known by its file, by what it was called as, and by what it calls itself, as scripts are."""
+    """Return the names by which a process is known: ``argv[0]``, its executable, and ``comm``, which names scripts."""
     found = {_program(process)}
     folder = Path(f"/proc/{process.pid}")
     with contextlib.suppress(OSError):
@@ -129,36 +139,42 @@ def _names(process: MarkedProcess) -> frozenset[str]:
 
 
 def _program(process: MarkedProcess) -> str:
+    """Return the base name of a process's ``argv[0]``, or "?" if it is unknown."""
     return next((Path(word).name for word in processes.words_of(process.pid)[:1]), "?")
 
 
 def _family(first: MarkedProcess, running: Sequence[MarkedProcess]) -> tuple[MarkedProcess, ...]:
-    """The process and all that it started."""
+    """Return a process followed by all its descendants among ``running``."""
     return _with_children((first,), running)
 
 
 def _with_children(parents: Iterable[MarkedProcess], running: Sequence[MarkedProcess]) -> tuple[MarkedProcess, ...]:
+    """Return the given processes followed by all their descendants among ``running``."""
     family = list(parents)
     parent_of = {process.pid: processes.parent_of(process.pid) for process in running}
-    for one in family:  # it grows while it is gone through
+    for one in family:  # the list grows during iteration
         known = {other.pid for other in family}
         family += [process for process in running if parent_of[process.pid] == one.pid and process.pid not in known]
     return tuple(family)
 
 
 def _identities(those: Iterable[MarkedProcess]) -> frozenset[str]:
+    """Return the ``pid@start`` identity of each process."""
     return frozenset(process.identity for process in those)
 
 
 def _there(hit: Iterable[MarkedProcess]) -> list[MarkedProcess]:
-    """Those of them that are there, as they are now. Only they are looked at: to search all processes takes a while."""
+    """Return the given processes that are still alive, with their current state.
+
+    Only these are read, because scanning all processes is slow.
+    """
     seen = ((process, processes.stat_of(process.pid)) for process in hit)
     now = (replace(process, state=stat[0]) for process, stat in seen if stat is not None and stat[1] == process.started)
     return [process for process in now if process.alive]
 
 
 def _note(place: MemberLayer, hit: Iterable[MarkedProcess]) -> None:
-    """Each is an empty file, by its identity: before anything is done to it."""
+    """Record processes by identity in the state directory, before they are signalled. Raises EnvironmentProblem."""
     try:
         for process in hit:
             (place.notes / _HIT / process.identity).mkdir(parents=True, exist_ok=True)
@@ -168,7 +184,7 @@ def _note(place: MemberLayer, hit: Iterable[MarkedProcess]) -> None:
 
 
 def _noted(place: MemberLayer) -> tuple[MarkedProcess, ...]:
-    """Oldest first."""
+    """Return the processes that were recorded as targets of this layer, oldest first."""
     folder = place.notes / _HIT
     names = [entry.name.partition("@") for entry in folder.iterdir()] if folder.exists() else []
     found = (MarkedProcess(pid=int(pid), started=int(since), state="?", member=place.spec.name) for pid, _, since in names)
@@ -176,7 +192,7 @@ def _noted(place: MemberLayer) -> tuple[MarkedProcess, ...]:
 
 
 async def _signal(place: MemberLayer, hit: Sequence[MarkedProcess], number: signal.Signals) -> None:
-    """Signal those that are there, and wait until the effect can be seen."""
+    """Signal the targets that are alive, and wait until the signal has taken effect. Raises EnvironmentProblem."""
 
     def all_did() -> bool:
         pending = [process for process in _there(hit) if not obeyed(process, number)]
@@ -189,7 +205,7 @@ async def _signal(place: MemberLayer, hit: Sequence[MarkedProcess], number: sign
 
 
 async def _end(place: MemberLayer, hit: Sequence[MarkedProcess]) -> None:
-    """Ask the first of them, as its keeper would, and wait for all."""
+    """Send SIGTERM to the first target, as its supervisor would, and wait for all targets to exit."""
     for process in _there(hit[:1]):
         processes.send(process, signal.SIGTERM)
     within = place.description.stop_within
@@ -199,9 +215,10 @@ async def _end(place: MemberLayer, hit: Sequence[MarkedProcess]) -> None:
 
 
 async def _until(done: Callable[[], bool], within: Duration, *, every_s: float = _LOOK_EVERY_S) -> bool:
+    """Poll ``done`` until it returns True, and return False if the timeout expires first."""
     try:
         async with asyncio.timeout(within.seconds):
-            while not done():  # noqa: ASYNC110  # processes of others: there is no event to wait for
+            while not done():  # noqa: ASYNC110  # other processes offer no event to wait for
                 await asyncio.sleep(every_s)
     except TimeoutError:
         return False

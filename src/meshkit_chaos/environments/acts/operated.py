@@ -1,6 +1,6 @@
-"""The operator's own levers: a command does it, another one undoes it, and a check says which of the two is so.
+"""User-defined actions: one command applies the action, another undoes it, and a check shows if it is in effect.
 
-What a command says is not believed: only the check tells. It must not hold beforehand, or it would prove nothing.
+A command's own result is not trusted; only the check counts. The check must fail beforehand, or it would prove nothing.
 """
 
 from __future__ import annotations
@@ -24,9 +24,10 @@ _ASK_EVERY_S: Final = 0.05
 
 
 class OperatorLevers:
-    """Acts as ``NamedLever`` says."""
+    """The action handler that runs the user-defined commands of a ``NamedLever``."""
 
     async def refuse(self, place: MemberLayer, condition: NamedLever) -> None:
+        """Raise EnvironmentProblem if the lever's check already passes, because it could then not show any effect."""
         lever = _lever(place, condition)
         if (await _asked(place, lever)).ok:
             raise EnvironmentProblem(
@@ -36,19 +37,24 @@ class OperatorLevers:
             )
 
     async def do(self, place: MemberLayer, condition: NamedLever) -> None:
+        """Run the lever's command, unless its check shows that it is already in effect."""
         lever = _lever(place, condition)
         if not (await _asked(place, lever)).ok:
             await _pulled(place, condition, lever.do, undoes=False)
 
     async def undo(self, place: MemberLayer, condition: NamedLever) -> None:
-        """Whatever was begun is undone, also where nothing is seen of it yet."""
+        """Run the lever's undo command, if it has one, even if no effect is visible yet."""
         if argv := _lever(place, condition).undo:
             await _pulled(place, condition, argv, undoes=True)
 
     async def look(self, place: MemberLayer, condition: NamedLever, *, undone: bool) -> Mapping[Figure, float] | None:
+        """Return an empty mapping if the lever's check passes, and None if it fails.
+
+        If the check of an active lever times out, the effect is reported as unobservable.
+        """
         lever = _lever(place, condition)
         if undone and not lever.undo:
-            return None  # it was done, and is meant to stay so
+            return None  # a lever without an undo is meant to be permanent
         asks_over_network = not isinstance(lever.check, CommandCheck)
         within = min(lever.within, _ASK_FROZEN_WITHIN if place.frozen and asks_over_network else _ASK_WITHIN)
         until = SystemClock().monotonic_ns() + within.ns
@@ -58,6 +64,7 @@ class OperatorLevers:
 
 
 def _lever(place: MemberLayer, condition: NamedLever) -> NamedLeverDescription:
+    """Return the definition of a named lever. Raises EnvironmentProblem if the environment has none by that name."""
     lever = place.description.named_levers.get(condition.name)
     if lever is None:
         there = ", ".join(place.description.named_levers) or "none"
@@ -67,11 +74,12 @@ def _lever(place: MemberLayer, condition: NamedLever) -> NamedLeverDescription:
 
 
 async def _asked(place: MemberLayer, lever: NamedLeverDescription) -> CheckResult:
+    """Run the check that shows whether a named lever is in effect on the member."""
     return await place.hands.check(place.spec.name, lever.check, min(lever.within, _ASK_WITHIN))
 
 
 async def _pulled(place: MemberLayer, condition: NamedLever, argv: tuple[str, ...], *, undoes: bool) -> None:
-    """Run the command, and wait until the check says that it worked, all within the lever's time."""
+    """Run a lever's do or undo command and wait until its check confirms the change, all within the lever's timeout."""
     lever, clock = _lever(place, condition), SystemClock()
     what = f"the {'undo of the ' if undoes else ''}action {condition.name} of {place.spec.name}"
     until = clock.monotonic_ns() + lever.within.ns

@@ -1,1 +1,1 @@
-"""Kinds of environments as they act: a folder for each, behind the interface in ``driver``."""
+"""The implementations of the environment kinds: one package each, behind the interface in ``driver``."""

@@ -1,4 +1,7 @@
-"""What every kind of environment does for runs, ``env``, ``recover`` and ``doctor``, which never ask for its name."""
+"""The plug-in interface that each environment kind implements.
+
+Runs, ``env``, ``recover`` and ``doctor`` use only this interface, and never branch on the name of a kind.
+"""
 
 from __future__ import annotations
 
@@ -23,11 +26,11 @@ from meshkit_chaos.scenario.model import Scenario
 
 
 class StandingEnvironment(Environment, Protocol):
-    """An environment that is there when a run begins, and whose state can be read by other processes."""
+    """An environment that exists before a run starts, and whose saved state other processes can read."""
 
     @property
     def state(self) -> EnvironmentState:
-        """What is known of it, without any secret's value."""
+        """The saved state of the environment, which contains no secret values."""
         ...
 
     @property
@@ -35,28 +38,28 @@ class StandingEnvironment(Environment, Protocol):
 
     @property
     def same_boot(self) -> bool:
-        """Whether its members can still be those of its state."""
+        """Whether the saved state can still describe the running members, which is not so for local ones after a reboot."""
         ...
 
     def allow(self, more: Allowed) -> None:
-        """Let more commands be run than its own."""
+        """Add commands to the environment's allowlist."""
         ...
 
     async def observe_each(self) -> dict[str, MemberState | EnvironmentProblem]:
-        """Every member by itself: its state, or why that cannot be told."""
+        """Observe every member independently, and return its state or the error that prevented the observation."""
         ...
 
     async def quiesce(self) -> tuple[str, ...]:
-        """End whatever a dead runner left that still acts on the mesh; say what would not end."""
+        """Stop everything that a dead runner left acting on the members, and describe what could not be stopped."""
         ...
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class EnvironmentRequest:
-    """An environment that is to be made or attached to.
+    """The parameters for deploying an environment or attaching to one.
 
-    ``folder`` takes its state. ``given``: the variables of ``--var``. ``may_run``: the commands that the operator allowed.
-    ``plan``: the one run that it is made for; None where it stays up for any.
+    ``folder`` receives its state. ``variables`` holds the ``--var`` overrides. ``may_run`` holds the commands that the user
+    allowed. ``plan`` is the single run that the environment is created for, or None for a persistent environment.
     """
 
     description: EnvironmentDescription
@@ -69,95 +72,125 @@ class EnvironmentRequest:
 
 
 class Driver:
-    """A kind overrides ``planned`` if it deploys, ``register`` if it attaches, and ``open`` in both cases."""
+    """The base class for the driver of an environment kind, which creates, reopens and cleans up its environments.
+
+    A kind that deploys members overrides ``prepare_deployment``, and a kind that attaches to existing members overrides
+    ``register``. Both override ``open``. A simulated kind overrides ``create_simulation``. All other methods are optional.
+    """
 
     watched = True
-    """Whether a run needs a watchdog: False where members end with the runner's process."""
+    """Whether a run needs a watchdog. False if the members end with the runner's process."""
     local = False
-    """Whether members are processes of this machine, which must be large enough for them."""
+    """Whether members are processes on this machine, which must then have enough resources for them."""
 
     def planned(self, request: EnvironmentRequest) -> StandingEnvironment:
-        """One that is ready to ``deploy``. No member is started before that. No deadline runs yet, so this may take long."""
+        """Return a new environment that is ready for ``deploy``, without starting any member.
+
+        No deadline applies yet, so slow preparation belongs here. Raises CannotRun if this kind cannot be deployed.
+        """
         raise CannotRun(f"an environment of kind {request.description.kind} cannot be deployed")
 
     def register(self, request: EnvironmentRequest) -> EnvironmentState:
-        """Save how a mesh that others run is reached. Touches no member."""
+        """Save and return the state needed to reach a system that is already running, without affecting any member.
+
+        Raises CannotRun if this kind cannot be attached to.
+        """
         raise CannotRun(f"an environment of kind {request.description.kind} cannot be attached to")
 
     def in_virtual_time(self, request: EnvironmentRequest, clock: Clock) -> Environment:
+        """Return an environment that runs in virtual time on ``clock``. Raises CannotRun if this kind cannot do that."""
         raise CannotRun(f"an environment of kind {request.description.kind} does not run in virtual time")
 
     def open(self, state: EnvironmentState, folder: Path) -> StandingEnvironment:
-        """One that was deployed or registered earlier, perhaps by another process."""
+        """Open an environment that was deployed or registered earlier, possibly by another process.
+
+        Raises EnvironmentProblem if this kind keeps no saved state.
+        """
         raise EnvironmentProblem(
             f"an environment of kind {state.description.kind} has no saved state, but {folder} contains one"
         )
 
     def halt(self, marker: str, *, data: str) -> None:
-        """End at once what a dead runner deployed, before its state is read: that may fail. ``data`` is its data folder."""
+        """Kill the members that a dead runner deployed, using only the marker and the data directory ``data``.
+
+        This is called before the saved state is read, because reading it may fail.
+        """
 
     async def sweep(self, description: EnvironmentDescription, *, marker: str, data: str) -> tuple[str, ...]:
-        """Tear down a deployment whose state is lost, and say what is left. ``data``: its data folder, as the journal says."""
+        """Tear down a deployment whose saved state is lost, and return a description of each leftover.
+
+        ``data`` is its data directory, according to the journal.
+        """
         return (f"the saved state of {description.name} is missing, so resources with the marker {marker} cannot be found",)
 
     async def collect_logs(self, environment: StandingEnvironment, into: Path) -> list[LogCollected | ProblemNoted]:
-        """Copy the members' logs before teardown, without secrets."""
+        """Copy the members' logs to ``into`` before teardown, with secrets redacted, and return the journal events."""
         return []
 
     def refuse_impossible(self, description: EnvironmentDescription) -> None:
-        """Raises CannotRun where it cannot be deployed from this machine. Asked once, before the first run."""
+        """Raise CannotRun if the environment cannot be deployed from this machine. Called once, before the first run."""
 
     def obstacles(self, description: EnvironmentDescription) -> Iterable[str]:
-        """As much of that as ``plan`` tells."""
+        """Return the reasons why this machine cannot deploy the environment, for the ``plan`` command to report.
+
+        This may be a subset of what ``require_deployable`` checks.
+        """
         return ()
 
     def lacking(self, plan: Plan) -> Iterable[str]:
-        """Why faults of a plan are not possible here, although the document allows them."""
+        """Return a message for each fault of a plan that the environment file allows but that is impossible here."""
         return ()
 
     def warnings(self, plans: Sequence[Plan]) -> Iterable[str]:
-        """What lets these plans (at least one) run here, but may keep them from passing."""
+        """Return warnings about conditions that let these plans run here but may keep them from passing.
+
+        ``plans`` has at least one plan.
+        """
         return ()
 
     def missing_programs(self, state: EnvironmentState) -> tuple[str, ...]:
-        """What this machine lacks to undo faults on a registered mesh."""
+        """Return the programs that this machine lacks to revert faults in a registered environment."""
         return ()
 
     def runner_needs(self, description: EnvironmentDescription) -> Iterable[str]:
-        """What a hosted CI runner may lack for it, each with its remedy."""
+        """Describe what a hosted CI runner may lack to run this environment, each with its remedy."""
         return ()
 
     def permissions(
         self, description: EnvironmentDescription, scenarios: Sequence[Scenario], *, account: str
     ) -> list[dict[str, Any]]:
-        """What an administrator applies so that an account may run these scenarios there, and no more."""
+        """Return the manifests that an administrator applies so that ``account`` can run these scenarios, and no more.
+
+        Raises UsageError if this kind does not use Kubernetes roles.
+        """
         raise UsageError(
             f"{description.name} is of kind {description.kind}, which does not use Kubernetes roles",
             hint="choose a Kubernetes environment with --env",
         )
 
     def pages(self, description: EnvironmentDescription) -> dict[str, str] | None:
-        """Member → the address of its metrics; None where that is known only once the environment is up."""
+        """Return each member's metrics address, or None if the addresses are known only once the environment is up."""
         return None
 
     def needs_own_client(self, description: EnvironmentDescription) -> bool:
-        """Whether members can be scraped only through the environment's ``client``."""
+        """Return whether members can be scraped only through the environment's own HTTP ``client``."""
         return True
 
     def runs_here(self, description: EnvironmentDescription) -> bool:
-        """Whether members share this machine, so that its load can explain their failure."""
+        """Return whether members run on this machine, so that its load can explain their failures."""
         return self.local
 
     def pid_finder(self, environment: Environment) -> Callable[[], list[int]] | None:
-        """What lists the members' processes on this machine; None where nobody knows which they are."""
+        """Return a function that lists the pids of the members on this machine, or None if they cannot be identified."""
         return None
 
 
 def driver_of(description: EnvironmentDescription) -> Driver:
+    """Import and return the driver for an environment's kind."""
     return cast(Driver, import_module(f"{home_of(description.kind).acting}.driver").DRIVER)
 
 
 def refuse_lacking(plan: Plan) -> None:
-    """Raises CannotRun with every reason."""
+    """Raise CannotRun, with every reason, if the plan has faults that its environment cannot inject here."""
     if reasons := "; ".join(dict.fromkeys(driver_of(plan.environment).lacking(plan))):
         raise CannotRun(reasons)

@@ -1,1 +1,1 @@
-"""Kinds of environments as documents know them: a folder for each, listed in ``table``. Pure."""
+"""The file format and capabilities of each kind of environment: one package per kind, listed in ``registry``."""

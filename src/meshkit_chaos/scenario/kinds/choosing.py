@@ -1,4 +1,4 @@
-"""Which kind's grammar an environment document is read with, and which of its keys belong to other kinds."""
+"""Selection of the schema for an environment file, based on its ``kind`` key."""
 
 from __future__ import annotations
 
@@ -37,16 +37,20 @@ def grammar_for(data: Any, at: At) -> tuple[type[EnvironmentText], Any] | None:
 
 
 def kinds_explained() -> str:
-    """What the key ``kind`` means, for errors and the reference."""
+    """Return a description of every environment kind, for error messages and the reference."""
     return " ".join(f"`{name}`: {document_of(name).summary}." for name in KINDS)
 
 
 def _keys(name: str) -> set[str]:
+    """Return the top-level YAML keys that an environment kind accepts."""
     return set(fields_by_key(document_of(name).grammar))
 
 
 def _likeliest(written: dict[str, Any]) -> type[EnvironmentText]:
-    """For a missing or misspelt kind: the grammar that knows most of the keys, made to refuse that kind."""
+    """Return a model for a file with a missing or unknown ``kind``.
+
+    It extends the model that knows most of the file's keys, and rejects the invalid ``kind``.
+    """
     grammar: type[EnvironmentText] = document_of(max(KINDS, key=lambda name: len(written.keys() & _keys(name)))).grammar
     names: Any = Literal[tuple(KINDS)]
     return type("AnyKindText", (grammar,), {"__annotations__": {"kind": names}, "kind": needed(kinds_explained())})

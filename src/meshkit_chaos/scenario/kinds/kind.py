@@ -1,4 +1,7 @@
-"""The questions that every kind of environment answers from a document alone. Others ask these, never the kind's name."""
+"""The interface through which each kind of environment states its capabilities, based only on its file.
+
+Other code uses this interface, and never compares the kind's name.
+"""
 
 from __future__ import annotations
 
@@ -18,66 +21,73 @@ MEMBERSHIP_LEVERS: Final[tuple[LeverName, ...]] = ("leave", "join")
 
 
 class EnvironmentKind:
-    """The defaults grant nothing: a kind has only the levers that it names."""
+    """The base class that states what a kind of environment can do. By default, it supports no actions."""
 
     virtual = False
-    """It lives in virtual time, and runs no command."""
+    """Whether the environment runs in virtual time and executes no commands."""
     remote = False
-    """A lever is a request to others: it may take ``lever_timeout``, and act up to ``lever_lag`` after it was given up."""
+    """Whether actions are requests to another system.
+
+    Such a request may take ``lever_timeout``, and take effect up to ``lever_lag`` after it timed out.
+    """
     outlives_boots = False
-    """Its members can still be there after this machine was restarted."""
+    """Whether members can still exist after this machine reboots."""
     restarts_unready = False
-    """Recovery may kill and start a member that runs but never gets ready after its fault."""
+    """Whether recovery may kill and restart a member that runs but never becomes ready after its fault."""
     counts_packets = True
-    """It can count the packets that a link fault hit. If not, such a fault took effect if it was in force all along."""
+    """Whether the packets that a link fault affected can be counted.
+
+    If not, the fault counts as effective if it was active throughout.
+    """
     look_every_s = 0.5
-    """Seconds between two looks for members that died by themselves."""
+    """The interval in seconds between checks for members that exited unexpectedly."""
     teardown_within = Duration(10 * 10**9)
-    """A runner whose teardown takes longer counts as hung."""
+    """The teardown time after which a runner counts as hung."""
 
     def deploys(self, description: EnvironmentDescription) -> bool:
-        """Whether this tool starts and ends the mesh."""
+        """Return whether this tool deploys and tears down the system under test."""
         return True
 
     def deploy_time(self, description: EnvironmentDescription) -> Duration:
-        """How much longer deployment and teardown may take than starting and ending members does."""
+        """Return how much time deployment and teardown may need beyond starting and stopping the members."""
         return Duration(0)
 
     def levers(self, description: EnvironmentDescription) -> tuple[LeverName, ...]:
+        """Return the actions that this environment can run on its members."""
         return ()
 
     def conditions(self, description: EnvironmentDescription) -> tuple[ConditionName, ...]:
-        """What members can be put under."""
+        """Return the conditions, such as CPU or memory limits, that this environment can apply to its members."""
         return ()
 
     def tells_identity(self, description: EnvironmentDescription) -> bool:
-        """Whether it can be seen that a member was replaced by another process."""
+        """Return whether the environment can detect that a member's process was replaced."""
         return False
 
     def drains(self, description: EnvironmentDescription) -> bool:
-        """Whether a fault may say ``drain``."""
+        """Return whether faults may use the ``drain`` parameter in this environment."""
         return description.drain is not None
 
     def member_templates(self, description: EnvironmentDescription) -> tuple[str, ...]:
-        """Which of ``${member.name}``, ``${member.host}`` and the like are filled in for all members."""
+        """Return the names of the templates, such as ``member.host``, that have a value for every member."""
         return EVERY_MEMBER
 
     def cure(self, description: EnvironmentDescription, levers: Collection[str]) -> str:
-        """The hint for a fault that needs these missing levers."""
+        """Return the hint for a fault that needs ``levers``, which this environment does not support."""
         return "choose another fault"
 
     def cannot_shape(self, description: EnvironmentDescription, policy: LinkPolicy) -> str:
-        """Why a link cannot be put under this policy; empty where it can."""
+        """Return why a link policy cannot be applied in this environment, or an empty string if it can."""
         return ""
 
     def cannot_target(self, description: EnvironmentDescription, step: FaultStep) -> str:
-        """Why a step's fault cannot be done to its target; empty where it can."""
+        """Return why a step's fault cannot be injected into its target, or an empty string if it can."""
         return ""
 
     def refusals(self, scenario: Scenario, description: EnvironmentDescription) -> Iterable[PlanRefusal]:
-        """Reasons against a run that only this kind knows."""
+        """Return the kind-specific reasons why a scenario cannot run in this environment."""
         return ()
 
     def acts_late_by(self, description: EnvironmentDescription) -> Duration:
-        """How long after a lever was given up its effect may still come. A signal to a process has acted once it is sent."""
+        """Return how long after an action timed out its effect may still occur. Local signals have no delay."""
         return description.lever_lag if self.remote else Duration(0)

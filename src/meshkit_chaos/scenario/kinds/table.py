@@ -1,4 +1,4 @@
-"""Every kind of environment, by the name that documents use. A kind's modules are imported when it is first asked for."""
+"""The registry of environment kinds by name. A kind's modules are imported on first use."""
 
 from __future__ import annotations
 
@@ -17,13 +17,17 @@ if TYPE_CHECKING:  # a watchdog asks kinds, and loads no grammar
 
 
 class KindHome(NamedTuple):
-    """A kind's two packages: ``pure`` has ``kind.KIND`` and ``document.DOCUMENT``, ``acting`` has ``driver.DRIVER``."""
+    """The two packages of an environment kind.
+
+    ``pure`` provides ``kind.KIND`` and ``document.DOCUMENT``. ``acting`` provides ``driver.DRIVER``.
+    """
 
     pure: str
     acting: str
 
 
 def _built_in(name: str) -> KindHome:
+    """Return the package names of a built-in environment kind."""
     return KindHome(f"meshkit_chaos.scenario.kinds.{name}", f"meshkit_chaos.environments.kinds.{name}")
 
 
@@ -64,18 +68,23 @@ def _plugin_home(name: str) -> KindHome:
 
 
 def kind_of(description: EnvironmentDescription) -> EnvironmentKind:
+    """Return the object that states the capabilities of an environment's kind."""
     return cast("EnvironmentKind", import_module(f"{home_of(description.kind).pure}.kind").KIND)
 
 
 def document_of(name: str) -> KindDocument[Any]:
+    """Return the schema, builder and linter of the named environment kind."""
     return cast("KindDocument[Any]", import_module(f"{home_of(name).pure}.document").DOCUMENT)
 
 
 def is_deployed(description: EnvironmentDescription) -> bool:
-    """Whether this tool starts and ends the mesh. If not, others run it and the tool attaches to it."""
+    """Return whether this tool deploys and tears down the system, instead of attaching to a running one."""
     return kind_of(description).deploys(description)
 
 
 def is_virtual(description: EnvironmentDescription) -> bool:
-    """Whether it lives in virtual time. A later version's kind counts as real, so that its records can still be shown."""
+    """Return whether the environment runs in virtual time.
+
+    An unknown kind from a later version counts as real, so that its records can still be shown.
+    """
     return description.kind in KINDS and kind_of(description).virtual

@@ -1,9 +1,8 @@
-"""An Alertmanager: a message becomes an alert, and through it a page, a call, or whatever else people have.
+"""The sender that posts notifications as alerts to a Prometheus Alertmanager (API v2).
 
-Takes the settings of a channel; gives a ``Sender``. An alert's labels come from the thread alone, so firing again renews it,
-Alertmanager's grouping works, and the end resolves the same one. It is ended by evidence (recovered, opened) or, if nobody
-renews it, ``lasting`` after it was sent. Posting twice is posting once, so nothing is looked for. Source: Alertmanager's API
-v2.
+An alert's labels depend only on the thread, so firing again renews the alert, grouping works, and the final message resolves
+the same alert. An alert ends when the failure recovers or the gate opens or, if it is not renewed, ``lasting`` after it was
+sent. Posting is idempotent, so no lookup is needed.
 """
 
 from __future__ import annotations
@@ -33,7 +32,7 @@ LASTING: Final = "36h"
 
 
 class Alertmanager(Channel, frozen=True, kw_only=True):
-    """An Alertmanager, and through it whatever it notifies. ``lasting``: an alert that is not renewed ends after it."""
+    """The settings of an Alertmanager channel. An alert that is not renewed ends after ``lasting``."""
 
     forgets: ClassVar[bool] = True
 
@@ -44,28 +43,29 @@ class Alertmanager(Channel, frozen=True, kw_only=True):
     lasting: Duration = Duration.parse(LASTING)
 
     def open(self, context: SenderContext) -> Sender:
+        """Create the sender for this Alertmanager."""
         return open_alertmanager(self, context)
 
 
 BUDGET: Final = 16_000
-"""Ours: Alertmanager has none, but the pagers behind it cut what is longer than a screen."""
+"""Our own size limit. Alertmanager has none, but the pagers behind it cut text that is longer than a screen."""
 _ROOM: Final = Room(lead=2000, points=50)
 _KINDS: Final = {"night": "summary", "gate": "gate", "override": "override", "test": "test"}
-"""The label ``kind`` by the beginning of a thread's key; all other threads are about causes."""
+"""The ``kind`` label for each prefix of a thread key. All other threads are about failure causes."""
 _ENDS: Final[dict[Occasion, frozenset[Tone]]] = {
     "recovered": frozenset({"good", "neutral"}),
     "gate-opened": frozenset({"good", "neutral", "unsure"}),
     "summary": frozenset({"good"}),
 }
-"""Occasions that end an alert, where the message looks like this: that a nightly came again, or that an exception opened the
-gate, is no good news, and what was told before is over all the same.
+"""The event types that resolve an alert, each with the message tones for which it does.
+
+A nightly run that reports again, or a gate that an override opened, is not good news, but it still ends the alert.
 """
 _TEST: Final = Duration(5 * 60 * 10**9)
-"""How long a test alert lasts."""
 
 
 def open_alertmanager(settings: Alertmanager, context: SenderContext) -> AlertmanagerSender:
-    """Raises CannotRun where a secret cannot be read."""
+    """Create the sender for an Alertmanager channel. Raises CannotRun if a secret cannot be read."""
     secrets = context.secrets
     headers: dict[str, str] = {}
     if settings.bearer is not None:
@@ -80,7 +80,7 @@ def open_alertmanager(settings: Alertmanager, context: SenderContext) -> Alertma
 
 @dataclass(frozen=True, slots=True)
 class AlertmanagerSender(OneWay):
-    """See ``sending.Sender``."""
+    """A ``Sender`` that posts notifications as alerts to an Alertmanager."""
 
     CANNOT_LOOK: ClassVar[str] = "an alert is posted again instead"
 
@@ -89,9 +89,11 @@ class AlertmanagerSender(OneWay):
 
     @property
     def rates(self) -> tuple[Rate, ...]:
+        """The rate limit for this Alertmanager: ten requests per second."""
         return (Rate(bucket=f"alertmanager:{self.settings.id}", count=10, per=Duration(10**9)),)
 
     def render(self, action: Action, thread: Sequence[Delivery]) -> Rendered:
+        """Return a preview of the request that would post the alert."""
         alerts, dropped = self._alerts(action, thread)
         return Rendered(
             method="POST /api/v2/alerts",
@@ -103,6 +105,7 @@ class AlertmanagerSender(OneWay):
         )
 
     def send(self, action: Action, thread: Sequence[Delivery]) -> Outcome:
+        """Post the notification as an alert, in one attempt."""
         alerts, _ = self._alerts(action, thread)
         answer = self.exchange.call("POST", f"{self.settings.url.rstrip('/')}/api/v2/alerts", json=alerts)
         if not isinstance(answer, Reply):
@@ -113,6 +116,7 @@ class AlertmanagerSender(OneWay):
         return Delivered(receipt=Receipt(did="resolved" if ended else "fired", reference=alerts[0]["labels"]["thread"]))
 
     def _alerts(self, action: Action, thread: Sequence[Delivery]) -> tuple[list[dict[str, Any]], tuple[str, ...]]:
+        """Return the request body, a list with one alert, and the message parts that were omitted to fit."""
         found, dropped = fitted(
             action.message, budget=BUDGET - 2000, size=lambda one: len(json_bytes(_annotations(one))), room=_ROOM
         )
@@ -128,7 +132,10 @@ class AlertmanagerSender(OneWay):
         return [alert], dropped
 
     def _ends(self, action: Action) -> int:
-        """What fires lasts from now on: it may have waited for days until it could be sent."""
+        """Return the alert's ``endsAt`` time in wall-clock ns.
+
+        A firing alert lasts from now, because the notification may have waited for days before it could be sent.
+        """
         if _ended(action):
             return action.at
         sent = max(action.at, self.exchange.clock.wall_ns())
@@ -136,17 +143,18 @@ class AlertmanagerSender(OneWay):
 
 
 def _ended(action: Action) -> bool:
-    """Whether it says that the alert is over."""
+    """Return whether a notification ends its alert."""
     return action.message.tone in _ENDS.get(action.occasion, ())
 
 
 def _labels(action: Action) -> dict[str, str]:
-    """The same for all actions of a thread, whatever they say."""
+    """Return the alert labels, which are the same for all notifications of a thread."""
     thread = action.scoped(one_line(action.thread, 300) or "none")
     return {"alertname": "MeshkitChaos", "kind": _KINDS.get(thread.partition(":")[0], "cause"), "thread": thread}
 
 
 def _annotations(message: Message) -> dict[str, str]:
+    """Convert a message to the annotations of an alert, omitting empty ones."""
     described = [message.lead, *(f"{fact.label}: {fact.value}" for fact in message.facts)]
     described += [] if message.trend is None else [sparkline(message.trend)]
     for section in message.sections:
@@ -163,12 +171,12 @@ def _annotations(message: Message) -> dict[str, str]:
 
 
 def _harmless(text: str) -> str:
-    """Alertmanager passes annotations on to Slack unescaped, where ``<!channel>`` would be obeyed."""
+    """Neutralise mentions such as ``<!channel>``, because Alertmanager forwards annotations to Slack unescaped."""
     return re.sub(r"<(?=[!@#])", "<\N{WORD JOINER}", text)
 
 
 def _first_of_alert(action: Action, thread: Sequence[Delivery]) -> Action:
-    """The action that started the alert: the first of its thread since the alert was last resolved."""
+    """Return the notification that started the alert: the first of its thread since the alert was last resolved."""
     first = action
     for earlier in reversed(thread):
         if earlier.receipt is not None and earlier.receipt.did == "resolved":

@@ -1,4 +1,4 @@
-"""An Alertmanager as the routes file describes it: keys, defaults and checks. Pure."""
+"""The keys, defaults and lint checks of an Alertmanager channel in the routes file."""
 
 from __future__ import annotations
 
@@ -31,6 +31,7 @@ class AlertmanagerText(ChannelKeys):
     lasting: Span | None = key("How long an alert stays active if it is not sent again.", default=LASTING)
 
     def settings(self, name: str) -> Alertmanager:
+        """Convert the parsed keys to the settings of the Alertmanager channel ``name``, with defaults filled in."""
         return Alertmanager(
             id=name,
             reach=self.reach(),
@@ -42,6 +43,7 @@ class AlertmanagerText(ChannelKeys):
         )
 
     def lint(self, *, at: At) -> None:
+        """Report an invalid or unencrypted URL, and incomplete or conflicting credentials."""
         super().lint(at=at)
         lint_address(self.url, at=at.below("url"))
         lint_login(self.user, self.password, at=at)

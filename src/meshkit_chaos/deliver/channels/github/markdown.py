@@ -1,7 +1,7 @@
-"""A ticket's blocks as the Markdown that GitHub renders in issues. Pure.
+"""Rendering of ticket text as GitHub Markdown of at most ``MAX_CHARS`` characters.
 
-Gives one text of at most ``BUDGET`` characters. Whatever comes from scenarios, targets or logs is escaped: no markup, HTML,
-reference or mention comes out of it; only the owner is mentioned, by a name that can be nothing else.
+Text from scenarios, targets and logs is escaped, so it cannot produce markup, HTML, references or mentions. Only the owner is
+mentioned, and only by a valid GitHub handle.
 """
 
 from __future__ import annotations
@@ -14,19 +14,18 @@ from meshkit_chaos.deliver.ticket_text import TextBlock, TextSpan, fitted
 from meshkit_chaos.report.escape import markdown, one_line, visible
 
 BUDGET: Final = 65_536
-"""GitHub answers "body is too long (maximum is 65536 characters)"; the units of UTF-16 are never fewer than what it counts."""
+"""GitHub's limit for the body of an issue. We count UTF-16 units, which are never fewer than its characters."""
 _APART: Final = 2
-"""What parts one block from the next."""
+"""The length of the line breaks between two blocks."""
 _HANDLE: Final = re.compile(r"[A-Za-z0-9](?:[A-Za-z0-9-]{0,38})(?:/[A-Za-z0-9][A-Za-z0-9._-]{0,99})?")
 
 
 def units(text: str) -> int:
-    """Characters as UTF-16 counts them."""
     return len(text.encode("utf-16-le", "replace")) // 2
 
 
 def issue_text(blocks: Sequence[TextBlock]) -> tuple[str, tuple[str, ...]]:
-    """The text, and what there was no room for."""
+    """Render text blocks as Markdown within GitHub's size limit. Return the text and the omitted parts."""
     kept, dropped = fitted(blocks, size=lambda block: units(_block(block)) + _APART, budget=BUDGET)
     text, before = "", ""
     for block in kept:
@@ -37,12 +36,13 @@ def issue_text(blocks: Sequence[TextBlock]) -> tuple[str, tuple[str, ...]]:
 
 
 def handle(name: str) -> str:
-    """A user or team of GitHub (``octocat``, ``org/team``) without its @, or nothing where it cannot be one."""
+    """Return a GitHub user or team name (``octocat``, ``org/team``) without its @, or "" if it is invalid."""
     bare = name.removeprefix("@")
     return bare if _HANDLE.fullmatch(bare) else ""
 
 
 def _block(block: TextBlock) -> str:
+    """Render a paragraph, heading, bullet or code block as Markdown."""
     text = "".join(_span(span) for span in block.spans)
     match block.kind:
         case "heading":
@@ -58,6 +58,7 @@ def _block(block: TextBlock) -> str:
 
 
 def _span(span: TextSpan) -> str:
+    """Render a piece of inline text as escaped Markdown, with its style, link or mention."""
     if span.mention:
         return f"@{found}" if (found := handle(span.mention)) else markdown(span.mention)
     text = _escaped(span.text) if not span.code else _code(span.text)
@@ -67,14 +68,14 @@ def _span(span: TextSpan) -> str:
 
 
 def _escaped(text: str) -> str:
-    """Escaping takes blanks away at both ends; between two spans they are wanted."""
+    """Escape text for Markdown, keeping a space at either end, which separates it from adjacent spans."""
     before = " " if text[:1] == " " else ""
     after = " " if text[-1:] == " " and text.strip() else ""
     return f"{before}{markdown(text)}{after}"
 
 
 def _code(text: str) -> str:
-    """A code span; unlike one in a table, it needs no escaping inside."""
+    """Render text as a Markdown code span. Unlike one in a table, it needs no escaping inside."""
     flat = one_line(text)
     fence = "`" * (_longest_run(flat) + 1)
     pad = " " if flat.startswith("`") or flat.endswith("`") or not flat else ""
@@ -82,9 +83,11 @@ def _code(text: str) -> str:
 
 
 def _fenced(text: str) -> str:
+    """Render text as a fenced Markdown code block."""
     fence = "`" * max(3, _longest_run(text) + 1)
     return f"{fence}\n{visible(text)}\n{fence}"
 
 
 def _longest_run(text: str) -> int:
+    """Return the length of the longest sequence of backticks in the text."""
     return max((len(run) for run in re.findall(r"`+", text)), default=0)

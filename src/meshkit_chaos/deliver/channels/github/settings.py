@@ -1,4 +1,4 @@
-"""Issues on GitHub as the routes file describes them: keys, defaults and checks. Pure."""
+"""The keys, defaults and lint checks of a GitHub issues channel in the routes file."""
 
 from __future__ import annotations
 
@@ -24,6 +24,7 @@ class GitHubText(ChannelKeys):
     lag: Span | None = key("The longest time that a new issue may take to appear in GitHub's list of issues.", default=LAG)
 
     def settings(self, name: str) -> GitHubIssues:
+        """Convert the parsed keys to the settings of the GitHub channel ``name``, with defaults filled in."""
         return GitHubIssues(
             id=name,
             reach=self.reach(),
@@ -35,5 +36,6 @@ class GitHubText(ChannelKeys):
         )
 
     def lint(self, *, at: At) -> None:
+        """Report incomplete TLS settings, and an invalid or unencrypted API URL."""
         super().lint(at=at)
         lint_address(self.api, at=at.below("api"))

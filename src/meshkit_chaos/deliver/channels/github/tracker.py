@@ -1,9 +1,8 @@
-"""Issues of a GitHub repository as a tracker (https://docs.github.com/rest/issues), also on an Enterprise Server.
+"""The issue tracker client for GitHub and GitHub Enterprise Server (https://docs.github.com/rest/issues).
 
-Takes the channel's settings and an exchange with the token in its headers. An issue is created with its labels and assignees
-in one request; it is listed by its label, never searched for, because the search index lags behind. What GitHub shows is asked
-for again with its ETag, which does not count against the hourly limit. Written from the documentation and GitHub's OpenAPI
-description; it has not been run against the live service.
+An issue is created with its labels and assignees in one request. Issues are listed by label and never searched for, because the
+search index lags behind. Repeated requests send the ETag, so they do not count against the hourly rate limit. The client
+follows the documentation and GitHub's OpenAPI description, and has not been run against the live service.
 """
 
 from __future__ import annotations
@@ -38,9 +37,10 @@ LAG: Final = "1m"
 
 
 class GitHubIssues(Channel, frozen=True, kw_only=True):
-    """Issues of ``repository`` (owner/name). ``lag``: how late a new issue may be listed.
+    """The settings of a channel that opens issues in a GitHub ``repository`` (owner/name).
 
-    Empty, ``repository`` and ``api`` are those of the workflow that it runs in: ``$GITHUB_REPOSITORY``, ``$GITHUB_API_URL``.
+    ``lag``: the longest time until a new issue is listed. If ``repository`` and ``api`` are empty, they come from the current
+    workflow's ``$GITHUB_REPOSITORY`` and ``$GITHUB_API_URL``.
     """
 
     keeps_tickets: ClassVar[bool] = True
@@ -52,29 +52,30 @@ class GitHubIssues(Channel, frozen=True, kw_only=True):
     lag: Duration = Duration.parse(LAG)
 
     def open(self, context: SenderContext) -> Sender:
+        """Create the sender for this GitHub repository."""
         return open_github(self, context)
 
 
 _TRUSTED: Final = frozenset({"OWNER", "MEMBER", "COLLABORATOR"})
-"""Whoever is none of these may write any line into an issue of a public repository: a marker of theirs says nothing."""
+"""The authors whose markers count. Anyone else can write any line into an issue of a public repository."""
 _VERSION: Final = "2022-11-28"
 _PER_MINUTE: Final = 40
 _PER_HOUR: Final = 250
-"""GitHub allows 80 requests a minute and 500 an hour that create content; a delivery makes at most two: comment and state."""
+"""GitHub allows 80 content-creating requests a minute and 500 an hour. A delivery makes at most two of them."""
 _LONGEST_LABEL: Final = 50
 _MOST_LABELS: Final = 100
 _PAGE: Final = 15
-"""Issues per page: this many of the longest ones fit into the largest answer that is read."""
+"""The number of issues per page. This many issues of maximum length fit into the response size limit."""
 _PAGES: Final = 7
 _COMMENT_PAGES: Final = 20
 _MOST_SEEN: Final = 200
 _TOO_QUICK: Final = "submitted too quickly"
-"""What GitHub says, with 403 or 422, to whoever creates content faster than it likes."""
+"""The text in GitHub's 403 or 422 response to a client that creates content too fast."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GitHub:
-    """The tracker. ``_seen``: answers by address, with their ETag."""
+    """A ``Tracker`` for the issues of one GitHub repository. It caches responses by URL, with their ETag."""
 
     settings: GitHubIssues
     exchange: HttpExchange
@@ -82,6 +83,7 @@ class GitHub:
 
     @property
     def rates(self) -> tuple[Rate, ...]:
+        """GitHub's rate limits for deliveries, per minute and per hour."""
         host = host_of(self.settings.api)
         return (
             Rate(bucket=f"github {host} a minute", count=_PER_MINUTE, per=Duration(60 * 10**9)),
@@ -90,25 +92,28 @@ class GitHub:
 
     @property
     def lag(self) -> Duration:
+        """The longest time until a new issue is listed."""
         return self.settings.lag
 
     @property
     def _issues(self) -> str:
+        """The API URL of the repository's issues."""
         return f"{self.settings.api.rstrip('/')}/repos/{self.settings.repository}/issues"
 
     def owned(self, owner: Owner) -> Owned:
-        """A person is assigned and mentioned, a team only mentioned."""
+        """Return how to refer to an owner on GitHub. A user is assigned and mentioned, and a team is only mentioned."""
         name = handle(owner.github)
         return Owned(name=owner.name, assignee="" if "/" in name else name, mention=name)
 
     def fetch(self, reference: str) -> Shown | None:
-        """None where a person deleted it, or moved it to another repository."""
+        """Fetch an issue by number. Return None if it was deleted or moved to another repository."""
         if not reference.isdecimal():
             return None
         found = self._get(f"{self._issues}/{reference}", gone={404, 410, 301})
         return None if found is None else _shown(found)
 
     def marked(self, key: str) -> Sequence[Shown]:
+        """Return the issues with this ticket key's label or, if there are none, recent trusted issues with its marker."""
         labelled = list(self._listed({"labels": ticket_label(key), "direction": "asc"}, pages=_PAGES))
         if labelled:
             return [_shown(one, key) for one in labelled]
@@ -116,20 +121,21 @@ class GitHub:
         return [shown for one, shown in newest if shown.marked and self._is_trusted(one)]
 
     def comments(self, reference: str, *, since: int) -> Iterator[str]:
+        """Yield the text of an issue's comments from trusted authors, starting at ``since`` (wall-clock ns)."""
         query = {"since": f"{iso(max(since, 0))[:19]}Z"}
         for one in self._pages(f"{self._issues}/{reference}/comments", query, pages=_COMMENT_PAGES):
             if self._is_trusted(one):
                 yield str(one.get("body") or "")
 
     def _is_trusted(self, one: dict[str, Any]) -> bool:
-        """Whether an issue or comment is of somebody who may write to the repository, of an app, or our own."""
+        """Return whether an issue or comment is from a repository member or collaborator, an app, or our own account."""
         user = one.get("user")
         if not isinstance(user, dict):
             return False
         return one.get("author_association") in _TRUSTED or user.get("type") == "Bot" or user.get("login") == self._myself()
 
     def _myself(self) -> object:
-        """Whose token it is; an app's has no such account, and nothing is its."""
+        """Return the login of the token's account, or "" for an app's token, which has no account."""
         user = self._get(f"{self.settings.api.rstrip('/')}/user", gone={403, 404})
         if user is None:
             return ""
@@ -138,11 +144,12 @@ class GitHub:
         return user["login"]
 
     def drafted(self, draft: TicketDraft) -> Rendered:
+        """Return a preview of the request that would create the issue."""
         body, dropped = self._body(draft)
         return _rendered("POST", self._issues, body, dropped)
 
     def open(self, draft: TicketDraft) -> Opened:
-        """One request. An assignee whom GitHub does not take is left out, in a second one: the first created nothing."""
+        """Create an issue. If GitHub rejects the assignee, nothing is created, and the request is repeated without one."""
         body, _ = self._body(draft)
         reply = self._change("POST", self._issues, body, seen={422})
         note = ""
@@ -163,23 +170,27 @@ class GitHub:
                 raise TrackerStopped(Unsure(why=self.exchange.unexpected(reply, "the new issue")))
 
     def said(self, reference: str, blocks: Sequence[TextBlock]) -> Rendered:
+        """Return a preview of the request that would add a comment to an issue."""
         text, dropped = issue_text(blocks)
         return _rendered("POST", f"{self._issues}/{reference}/comments", {"body": text}, dropped)
 
     def say(self, reference: str, blocks: Sequence[TextBlock]) -> None:
+        """Add a comment to an issue."""
         reply = self._change("POST", f"{self._issues}/{reference}/comments", {"body": issue_text(blocks)[0]})
         if reply.status != 201 or not isinstance(created := reply.document(), dict) or not isinstance(created.get("id"), int):
             raise TrackerStopped(Unsure(why=self.exchange.unexpected(reply, "the new comment")))
 
     def reopen(self, reference: str) -> None:
+        """Reopen the issue with this number."""
         self._state(reference, {"state": "open", "state_reason": "reopened"})
 
     def close(self, reference: str) -> None:
+        """Close the issue with this number as completed."""
         self._state(reference, {"state": "closed", "state_reason": "completed"})
 
     def close_double(self, reference: str, *, kept: Shown) -> None:
-        """An older GitHub Enterprise Server knows no duplicates: there it is closed without a reason."""
-        del kept  # the comment names it
+        """Close an issue as a duplicate, or without a reason on an older Enterprise Server that lacks this reason."""
+        del kept  # the comment already names it
         reply = self._change("PATCH", self._at(reference), {"state": "closed", "state_reason": "duplicate"}, seen={422})
         if reply.status == 422:
             self._state(reference, {"state": "closed"})
@@ -187,17 +198,21 @@ class GitHub:
             self._require_state(reply, "closed")
 
     def _state(self, reference: str, body: dict[str, str]) -> None:
+        """Open or close an issue, and check that the response confirms the new state."""
         self._require_state(self._change("PATCH", self._at(reference), body), body["state"])
 
     def _require_state(self, reply: Reply, state: str) -> None:
+        """Raise TrackerError unless the response shows the issue in this state."""
         issue = reply.document()
         if reply.status != 200 or not isinstance(issue, dict) or issue.get("state") != state:
             raise TrackerStopped(Unsure(why=self.exchange.unexpected(reply, f"the issue in the state {state}")))
 
     def _at(self, reference: str) -> str:
+        """Return the API URL of the issue with this number."""
         return f"{self._issues}/{reference}"
 
     def _body(self, draft: TicketDraft) -> tuple[dict[str, Any], tuple[str, ...]]:
+        """Return the JSON body of the request that creates an issue, and the text parts that were omitted to fit."""
         text, dropped = issue_text(draft.blocks)
         own = (ticket_label(draft.key), *self.settings.labels, *draft.labels)
         labels = list(dict.fromkeys(found for label in own if (found := _label(label))))[:_MOST_LABELS]
@@ -205,12 +220,13 @@ class GitHub:
         return {**body, "assignees": [draft.assignee]} if draft.assignee else body, dropped
 
     def _listed(self, query: Mapping[str, str], *, pages: int) -> Iterator[dict[str, Any]]:
-        """Issues, open and closed, by creation. GitHub lists pull requests as well; they are left out."""
+        """Yield open and closed issues by creation time, without the pull requests that GitHub also lists."""
         for one in self._pages(self._issues, {"state": "all", "sort": "created", **query}, pages=pages):
             if "pull_request" not in one:
                 yield one
 
     def _pages(self, url: str, query: Mapping[str, str], *, pages: int) -> Iterator[dict[str, Any]]:
+        """Yield the items of a paginated list, reading at most ``pages`` pages."""
         for page in range(1, pages + 1):
             found = self._get(url, query={**query, "per_page": str(_PAGE), "page": str(page)})
             if not isinstance(found, list) or not all(isinstance(one, dict) for one in found):
@@ -220,7 +236,7 @@ class GitHub:
                 return
 
     def _get(self, url: str, *, query: Mapping[str, str] | None = None, gone: frozenset[int] | set[int] = frozenset()) -> Any:
-        """The document, or None where the status says that it is ``gone``."""
+        """GET a JSON document, using the ETag cache. Return None if the response status is in ``gone``."""
         name = f"{url}?{sorted((query or {}).items())}"
         etag, known = self._seen.get(name, ("", None))
         asked = {"If-None-Match": etag} if etag else {}
@@ -239,6 +255,7 @@ class GitHub:
         return document
 
     def _change(self, method: str, url: str, body: object, *, seen: set[int] | frozenset[int] = frozenset()) -> Reply:
+        """Send a request that changes data. Raises TrackerError if it fails, or on a 422 that is not ``allowed``."""
         answer = self.exchange.call(method, url, json=body, seen={422})
         if not isinstance(answer, Reply):
             raise TrackerStopped(_explained(answer))
@@ -247,7 +264,7 @@ class GitHub:
         return answer
 
     def _invalid(self, reply: Reply) -> Again | Unsure | Refused:
-        """A 422 with what GitHub says is wrong, which stands beside its message."""
+        """Convert a 422 response to a failure outcome that includes GitHub's message and validation errors."""
         told = reply.document()
         errors = told.get("errors", "") if isinstance(told, dict) else ""
         why = f"responded with status 422: {self.exchange.said(reply)} {self.exchange.quoted(str(errors))}".rstrip()
@@ -261,7 +278,10 @@ class GitHub:
 
 
 def open_github(settings: GitHubIssues, context: SenderContext) -> Tickets:
-    """The channel, ready to send. Raises CannotRun where the token, a certificate or the repository is missing."""
+    """Create the sender for a GitHub channel.
+
+    Raises CannotRun if the token, a certificate or the repository is missing.
+    """
     settings = _located(settings, context.variables)
     token = context.secrets.read(settings.token, what=f"the token of {settings.id}")
     headers = {
@@ -274,7 +294,7 @@ def open_github(settings: GitHubIssues, context: SenderContext) -> Tickets:
 
 
 def _located(settings: GitHubIssues, variables: Mapping[str, str]) -> GitHubIssues:
-    """The repository that a workflow runs in, where the channel names none."""
+    """Fill in a missing repository or API URL from the environment variables of the GitHub workflow."""
     repository = settings.repository or variables.get("GITHUB_REPOSITORY", "")
     if "/" not in repository:
         raise CannotRun(
@@ -286,7 +306,7 @@ def _located(settings: GitHubIssues, variables: Mapping[str, str]) -> GitHubIssu
 
 
 def _shown(issue: dict[str, Any], key: str = "") -> Shown:
-    """An issue as documented; another form is no answer."""
+    """Convert an issue's JSON to a ticket. Raises TrackerError, with a retry, if its format is unexpected."""
     try:
         return _read(issue, key)
     except (KeyError, TypeError, ValueError, AttributeError) as odd:
@@ -294,6 +314,7 @@ def _shown(issue: dict[str, Any], key: str = "") -> Shown:
 
 
 def _read(issue: dict[str, Any], key: str) -> Shown:
+    """Convert an issue's JSON to a ticket, and check its body for the marker of the ticket ``key``."""
     number, state, body = issue["number"], issue["state"], issue.get("body") or ""
     if not isinstance(number, int) or state not in {"open", "closed"} or not isinstance(body, str):
         raise ValueError("an issue must have a number, a state and a body")
@@ -313,7 +334,7 @@ def _read(issue: dict[str, Any], key: str) -> Shown:
 
 
 def _explained(answer: Again | Unsure | Refused) -> Again | Unsure | Refused:
-    """With a hint for what GitHub refuses in words that people search for."""
+    """Add a hint to a well-known GitHub rejection, and turn a throttling rejection into a retry."""
     if not isinstance(answer, Refused):
         return answer
     if _TOO_QUICK in answer.why:
@@ -336,15 +357,17 @@ _HINTS: Final = {
 
 
 def _label(text: str) -> str:
-    """A label as GitHub takes it; commas would part it when it is listed."""
+    """Shorten a label to GitHub's limit, and remove commas, which would split it in a list query."""
     return clipped(one_line(text).replace(",", " "), _LONGEST_LABEL)
 
 
 def _name(label: object) -> str:
+    """Return the name of a label, which GitHub gives as an object or as a string."""
     return str(label.get("name")) if isinstance(label, dict) else str(label)
 
 
 def _rendered(method: str, target: str, body: dict[str, Any], dropped: tuple[str, ...]) -> Rendered:
+    """Build the preview of a GitHub request, with the size of its text."""
     text = json_bytes(body).decode()
     size = units(str(body["body"]))
     return Rendered(method=method, target=target, body=text, size=size, budget=BUDGET, unit="characters", dropped=dropped)

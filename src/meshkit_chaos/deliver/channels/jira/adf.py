@@ -1,8 +1,7 @@
-"""A ticket's blocks in the Atlassian Document Format, and such a document as plain text. Pure.
+"""Conversion of ticket text to the Atlassian Document Format (ADF), and of ADF documents to plain text.
 
-Gives a document whose JSON has at most ``BUDGET`` characters. Text in it is never markup, whatever it looks like; unprintable
-characters are made visible. ``plain_text`` takes any document of Jira's and gives one line for each paragraph, so that markers
-are found as whole lines.
+A document's JSON has at most ``MAX_CHARS`` characters. Its text is never treated as markup, and unprintable characters are made
+visible. ``to_plain_text`` gives one line for each paragraph, so that markers can be matched as whole lines.
 """
 
 from __future__ import annotations
@@ -15,15 +14,15 @@ from meshkit_chaos.deliver.ticket_text import TextBlock, TextSpan, fitted
 from meshkit_chaos.report.escape import visible
 
 BUDGET: Final = 32_767
-"""Jira's limit for a text field, in characters. Whether markup counts is not documented, so all of the JSON is counted."""
+"""Jira's limit for a text field. Whether markup counts is not documented, so we count all of the JSON."""
 _FRAME: Final = 200
-"""Characters kept free for the document around its blocks, and the lists around items."""
+"""The characters reserved for the document's wrapper, and for the lists around items."""
 _DEEPEST: Final = 50
 Node = dict[str, Any]
 
 
 def document(blocks: Sequence[TextBlock]) -> tuple[Node, tuple[str, ...]]:
-    """The document, and what there was no room for."""
+    """Convert text blocks to an ADF document within Jira's size limit. Return it and the omitted parts."""
     seen = [block for block in blocks if block.kind != "hidden"]
     kept, dropped = fitted(seen, size=_size, budget=BUDGET - _FRAME)
     content: list[Node] = []
@@ -37,21 +36,24 @@ def document(blocks: Sequence[TextBlock]) -> tuple[Node, tuple[str, ...]]:
 
 
 def size_of(node: Node) -> int:
+    """Return the length of an ADF node as compact JSON, in characters."""
     return len(json.dumps(node, ensure_ascii=False, separators=(",", ":")))
 
 
 def plain_text(node: object) -> str:
-    """One line for each paragraph, heading or line of code; text that is no document stays as it is."""
+    """Convert an ADF node to text, with one line per paragraph, heading or line of code. A string is returned as is."""
     if isinstance(node, str):
         return node
     return "".join(_pieces(node, 0)).strip("\n")
 
 
 def _size(block: TextBlock) -> int:
+    """Return the number of JSON characters that a block adds to an ADF document."""
     return size_of(_node(block)) + 1
 
 
 def _node(block: TextBlock) -> Node:
+    """Convert a text block to an ADF heading, bullet list, code block or paragraph."""
     match block.kind:
         case "heading":
             return {"type": "heading", "attrs": {"level": 3}, "content": _inline(block)}
@@ -66,10 +68,12 @@ def _node(block: TextBlock) -> Node:
 
 
 def _inline(block: TextBlock) -> list[Node]:
+    """Convert the spans of a block to inline ADF nodes, skipping empty ones."""
     return [node for span in block.spans if (node := _span(span)) is not None]
 
 
 def _span(span: TextSpan) -> Node | None:
+    """Convert a span to an ADF text or mention node. Return None if it is empty."""
     if span.mention:
         return {"type": "mention", "attrs": {"id": span.mention, "text": f"@{visible(span.text)}"}}
     text = visible(span.text).replace("\n", " ")
@@ -82,6 +86,7 @@ def _span(span: TextSpan) -> Node | None:
 
 
 def _pieces(node: object, depth: int) -> Iterator[str]:
+    """Yield the text fragments and line breaks of an ADF node, recursively."""
     if not isinstance(node, dict) or depth > _DEEPEST:
         return
     match node.get("type"):

@@ -1,4 +1,4 @@
-"""Work items in Jira Cloud as the routes file describes them: keys, defaults and checks. Pure."""
+"""The keys, defaults and lint checks of a Jira Cloud channel in the routes file."""
 
 from __future__ import annotations
 
@@ -26,6 +26,7 @@ class JiraText(ChannelKeys):
     lag: Span | None = key("The longest time that a new work item may take to appear in search results.", default=LAG)
 
     def settings(self, name: str) -> Jira:
+        """Convert the parsed keys to the settings of the Jira channel ``name``, with defaults filled in."""
         return Jira(
             id=name,
             reach=self.reach(),
@@ -40,6 +41,7 @@ class JiraText(ChannelKeys):
         )
 
     def lint(self, *, at: At) -> None:
+        """Report incomplete TLS settings, and an invalid or unencrypted site or API URL."""
         super().lint(at=at)
         lint_address(self.site, at=at.below("site"))
         lint_address(self.api, at=at.below("api"))

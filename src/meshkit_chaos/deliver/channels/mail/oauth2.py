@@ -1,7 +1,8 @@
-"""OAuth 2 access tokens for the SMTP login, from the client credentials grant or the refresh token grant (RFC 6749, 4.4 and 6).
+"""OAuth 2 access tokens for the SMTP login.
 
-The client authenticates with form fields, as Microsoft and Google document it. Tokens are kept in memory only, and a successful
-response is never quoted in an error, because it may contain tokens that we could not redact.
+Tokens come from the client credentials grant or the refresh token grant (RFC 6749, 4.4 and 6). The client authenticates with
+form fields, as Microsoft and Google document it. Tokens are kept in memory only, and a successful response is never quoted in
+an error, because it may contain tokens that we could not redact.
 """
 
 from __future__ import annotations
@@ -31,10 +32,10 @@ _HINTS: Final = {
 
 
 class AccessTokens(Protocol):
-    """A source of access tokens."""
+    """A source of OAuth 2 access tokens for the SMTP login."""
 
     def get(self) -> str | Again | Refused:
-        """Return a token, or the reason why there is none."""
+        """Return an access token, or the failure that prevented getting one."""
         ...
 
     def discard(self) -> bool:
@@ -44,19 +45,21 @@ class AccessTokens(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class FixedAccessToken:
-    """A token that the user obtained elsewhere."""
+    """An OAuth 2 access token that the user obtained elsewhere, and that cannot be renewed."""
 
     token: str = field(repr=False)
 
     def get(self) -> str:
+        """Return the configured access token."""
         return self.token
 
     def discard(self) -> bool:
+        """Return False: a rejected fixed token cannot be replaced, so a retry would not help."""
         return False
 
 
 class TokenEndpoint:
-    """Requests a token when one is needed, and reuses it until shortly before it expires."""
+    """An OAuth 2 client that requests an access token on demand, and reuses it until shortly before it expires."""
 
     def __init__(self, url: str, *, form: Mapping[str, str], exchange: HttpExchange) -> None:
         self._url = url
@@ -67,7 +70,10 @@ class TokenEndpoint:
         self._reused = False
 
     def get(self) -> str | Again | Refused:
-        """See ``AccessTokens``. No mail has been sent at this point, so the outcome of a failure is never unknown."""
+        """Return the cached access token, request a new one, or return the failure.
+
+        No mail has been sent at this point, so the outcome of a failure is never unknown.
+        """
         now = self._exchange.clock.monotonic_ns()
         self._reused = bool(self._token) and now < self._renew_at
         if self._reused:
@@ -84,11 +90,12 @@ class TokenEndpoint:
         return structs.replace(result, why=f"no OAuth 2 access token from {host_of(self._url)}: {result.why}")
 
     def discard(self) -> bool:
+        """Forget the rejected token. Return whether it came from the cache, in which case a new one could succeed."""
         self._token = ""
         return self._reused
 
     def _accept(self, reply: Reply, *, requested_at: int) -> str | Again | Refused:
-        """Take the token from a 2xx response."""
+        """Extract and cache the access token from a 2xx response. Return the token or a failure outcome."""
         match reply.document():
             case {"access_token": str(token), **document} if re.fullmatch(r"[!-~]+", token):
                 self._exchange.secrets.keep(token)
@@ -105,7 +112,7 @@ class TokenEndpoint:
         return Again(why=f"responded with status {reply.status} without a usable `access_token`")
 
     def _failure(self, reply: Reply) -> Again | Refused:
-        """Interpret an error response (RFC 6749, 5.2)."""
+        """Convert an OAuth 2 error response to a retry or a rejection (RFC 6749, 5.2)."""
         match reply.document():
             case {"error": str(code), **document}:
                 description = document.get("error_description")

@@ -1,8 +1,8 @@
-"""Mail: plain text and HTML, in threads that mail readers understand.
+"""The sender that delivers notifications as threaded email, with a plain text and an HTML body.
 
-Takes the settings of a channel; gives a ``Sender``. The ``Message-ID`` comes from the action's key, so a mail that is sent
-twice has the same one, and most servers and readers keep one of the two. Refuses addresses that not every server takes, and a
-password or an access token without TLS.
+The ``Message-ID`` is derived from the notification's key, so a mail that is sent twice has the same id, and most servers and
+mail clients keep only one copy. The sender rejects addresses that some servers do not accept, and a password or access token
+without TLS.
 """
 
 from __future__ import annotations
@@ -40,9 +40,10 @@ SECURITY: Final[Security] = "starttls"
 
 
 class Email(Channel, frozen=True, kw_only=True):
-    """Mail over SMTP. ``security``: TLS from the first byte, STARTTLS, or none (which sends no password).
+    """The settings of a channel that sends email over SMTP.
 
-    The OAuth 2 fields are not nested, because ``Routing.variables`` finds secrets only among a channel's own fields.
+    ``security``: implicit TLS, STARTTLS, or none (which never sends a password). The OAuth 2 fields are not nested, because
+    ``Routing.secret_variables`` finds secrets only among a channel's own fields.
     """
 
     sender: str
@@ -60,6 +61,7 @@ class Email(Channel, frozen=True, kw_only=True):
     scope: str = ""
 
     def open(self, context: SenderContext) -> Sender:
+        """Create the sender for this email channel."""
         return open_mail(self, context)
 
 
@@ -68,9 +70,13 @@ _COPIES: Final = 10
 
 
 class _AsGiven(EmailPolicy):
-    """Writes ids of messages as they are, one a line: the library encodes long ones, and then no reader finds the thread."""
+    """An email policy that writes message ids unchanged, one per line.
+
+    The standard policy encodes long ids, which breaks threading in mail clients.
+    """
 
     def fold_binary(self, name: str, value: Any) -> bytes:
+        """Serialise a header, leaving the ids in ``In-Reply-To`` and ``References`` unencoded."""
         if name in ("In-Reply-To", "References"):
             return f"{name}: {f'{self.linesep} '.join(str(value).split())}{self.linesep}".encode("ascii")
         return super().fold_binary(name, value)
@@ -80,7 +86,10 @@ _POLICY: Final = _AsGiven() + SMTP
 
 
 def open_mail(settings: Email, context: SenderContext) -> MailSender:
-    """Raises CannotRun if a secret cannot be read or would be sent without TLS, or if an address is invalid."""
+    """Create the sender for an email channel.
+
+    Raises CannotRun if a secret cannot be read or would be sent without TLS, or if an address is invalid.
+    """
     secrets = context.secrets
     password = "" if settings.password is None else secrets.read(settings.password, what=f"the password of {settings.id}")
     tokens = _open_access_tokens(settings, context)
@@ -109,6 +118,7 @@ def open_mail(settings: Email, context: SenderContext) -> MailSender:
 
 
 def _address(text: str) -> Address:
+    """Parse an email address. Raises CannotRun if it is invalid."""
     try:
         return mail_address(text)
     except ValueError as wrong:
@@ -119,7 +129,7 @@ def _address(text: str) -> Address:
 
 @dataclass(frozen=True, slots=True)
 class MailSender(OneWay):
-    """See ``sending.Sender``. Unsure, it sends again: it is the same mail by its id."""
+    """A ``Sender`` for email. If an outcome is unknown, the mail is sent again with the same ``Message-ID``."""
 
     CANNOT_LOOK: ClassVar[str] = "a mail server cannot be queried for delivered messages"
 
@@ -132,10 +142,11 @@ class MailSender(OneWay):
 
     @property
     def rates(self) -> tuple[Rate, ...]:
+        """The rate limit for this channel: 30 mails per minute."""
         return (Rate(bucket=f"email:{self.settings.id}", count=30, per=Duration(60 * 10**9)),)
 
     def render(self, action: Action, thread: Sequence[Delivery]) -> Rendered:
-        """The headers and the plain text; the HTML says the same."""
+        """Return a preview of the mail's headers and plain text. The HTML body has the same content."""
         mail, made = self._mail(action, thread)
         head = "\n".join(f"{name}: {value}" for name, value in mail.items() if name not in {"MIME-Version", "Content-Type"})
         server = f"{self.settings.server}:{self.settings.port} ({self.settings.security})"
@@ -149,10 +160,11 @@ class MailSender(OneWay):
         )
 
     def html(self, action: Action) -> str:
-        """The other body."""
+        """Return the HTML body of the mail for a notification."""
         return mail_text(action.message).html
 
     def send(self, action: Action, thread: Sequence[Delivery]) -> Outcome:
+        """Send the notification as one mail, in one attempt."""
         mail, _ = self._mail(action, thread)
         people = [one.addr_spec for one in (*self.to, *self._copied(action))]
         outcome = self.exchange.deliver(mail.as_bytes(), sender=self.sender.addr_spec, recipients=people)
@@ -161,13 +173,14 @@ class MailSender(OneWay):
         return outcome
 
     def _copied(self, action: Action) -> list[Address]:
-        """Owners who are to be pinged, and are not addressed anyway."""
+        """Return the addresses of the mentioned owners who are not already recipients."""
         keys = [name_key(name) for name in action.message.mention] if action.loud else []
         wanted = {one.addr_spec.casefold(): one for key in keys if (one := self.copies.get(key)) is not None}
         addressed = {one.addr_spec.casefold() for one in self.to}
         return [one for written, one in wanted.items() if written not in addressed][:_COPIES]
 
     def _mail(self, action: Action, thread: Sequence[Delivery]) -> tuple[EmailMessage, MailText]:
+        """Build the MIME message for a notification, as a reply in its thread. Return it and its rendered content."""
         made = mail_text(action.message)
         mail = EmailMessage(policy=_POLICY)
         mail["From"] = self.sender
@@ -175,7 +188,7 @@ class MailSender(OneWay):
         if copied := self._copied(action):
             mail["Cc"] = copied
         mail["Subject"] = made.subject
-        mail["Date"] = formatdate(max(action.at, self.clock.wall_ns()) / 10**9, usegmt=True)  # readers sort by it
+        mail["Date"] = formatdate(max(action.at, self.clock.wall_ns()) / 10**9, usegmt=True)  # mail clients sort by date
         mail["Message-ID"] = self._id(action.scoped(action.key))
         earlier = [self._id(one.action.scoped(one.action.key)) for one in thread]
         if earlier:
@@ -189,6 +202,7 @@ class MailSender(OneWay):
         return mail, made
 
     def _id(self, key: str) -> str:
+        """Return the deterministic ``Message-ID`` for a notification key."""
         digest = hashlib.sha256(f"{self.settings.id}\n{key}".encode("utf-8", "replace")).hexdigest()
         return f"<{digest[:32]}@{self.sender.domain}>"
 

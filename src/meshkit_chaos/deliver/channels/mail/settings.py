@@ -1,4 +1,4 @@
-"""Mail as the routes file describes it: keys, defaults and checks. Pure."""
+"""The keys, defaults and lint checks of an email channel in the routes file."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ class Oauth2Text(Strict):
     access_token: Secret | None = key("A reference to an existing access token.", examples=[{"env": "SMTP_ACCESS_TOKEN"}])
 
     def lint(self, *, at: At) -> None:
-        """Require exactly one complete way to get a token."""
+        """Report OAuth 2 settings that do not give exactly one complete way to get a token."""
         lint_address(self.token_url, at=at.below("token_url"))
         required = ("token_url", "client_id", "client_secret")
         if self.access_token is not None:
@@ -70,6 +70,7 @@ class EmailText(ChannelKeys):
     oauth2: Annotated[Oauth2Text, BeforeValidator(no_secret)] | None = key("Log in with OAuth 2 instead of a password.")
 
     def settings(self, name: str) -> Email:
+        """Convert the parsed keys to the settings of the email channel ``name``, with defaults filled in."""
         security = self.security or SECURITY
         oauth2 = self.oauth2 or Oauth2Text()
         return Email(
@@ -91,6 +92,7 @@ class EmailText(ChannelKeys):
         )
 
     def lint(self, *, at: At) -> None:
+        """Report incomplete or conflicting credentials, missing TLS, and invalid email addresses."""
         super().lint(at=at)
         if self.oauth2 is None:
             lint_login(self.user, self.password, at=at)
@@ -104,6 +106,7 @@ class EmailText(ChannelKeys):
             lint_mail_address(text, at=at.below("to", number))
 
     def _lint_security(self, *, at: At) -> None:
+        """Report mail or credentials that would be sent to the SMTP server without TLS."""
         if self.security != "none" or (loopback(self.server) and self.oauth2 is None):
             return
         hint = "write starttls or tls"
@@ -116,7 +119,7 @@ class EmailText(ChannelKeys):
 
 
 def lint_mail_address(text: str, *, at: At, severity: Severity = "error") -> None:
-    """An address that mail could not go to."""
+    """Report an invalid email address."""
     try:
         mail_address(text)
     except ValueError as wrong:

@@ -1,8 +1,8 @@
-"""One mail handed to an SMTP server, tried once within a time: taken in, or which kind of failure it was.
+"""An SMTP client that makes one attempt, with a deadline, to deliver one mail, and classifies any failure.
 
-Takes the mail's bytes, its sender and recipients; gives an outcome. Until the server has asked for the mail itself, whatever
-breaks surely did not arrive; after that it may have. TLS is verified. The attempt runs in a thread of its own, whose connection
-is cut when time is over, so nothing that a server does holds us longer: not a silent one, not a slow one, not a resolver.
+A failure before the server requests the mail data means that the mail did not arrive. After that point, it may have. TLS
+certificates are verified. The attempt runs in its own thread, whose connection is shut down at the deadline, so a silent
+server, a slow server or a slow DNS resolver cannot block the caller.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from meshkit_chaos.slo import Duration
 
 _LONGEST_QUOTE: Final = 300
 _LONGEST_COMMAND: Final = 510
-"""Without CRLF. A longer AUTH command must send its credentials on a line of their own (RFC 4954, section 4)."""
+"""The limit without CRLF. A longer AUTH command sends its credentials on a separate line (RFC 4954, section 4)."""
 _LOGIN_HINT: Final = "check `user` and `password`; some services need an app password, and Microsoft 365 may need `oauth2`"
 _XOAUTH2_HINT: Final = (
     "check that the access token has not expired, that its scope covers SMTP, that it may use the mailbox of `user`, "
@@ -34,7 +34,11 @@ _XOAUTH2_HINT: Final = (
 
 @dataclass(slots=True)
 class _Progress:
-    """``begun``: the mail itself is being sent. ``given_up``: nothing more may be sent. ``token``: for the login."""
+    """The state of one SMTP attempt, shared between the caller and the worker thread.
+
+    ``data_started``: the mail data is being sent. ``cancelled``: nothing more may be sent. ``token``: the access token for the
+    login.
+    """
 
     done: threading.Event = field(default_factory=threading.Event)
     token: str = field(default="", repr=False)
@@ -46,11 +50,11 @@ class _Progress:
 
 
 class _Smtp(smtplib.SMTP):
-    """The library's client on a connection that we made."""
+    """An ``smtplib`` client that uses an existing connection and supports the XOAUTH2 login."""
 
     def __init__(self, connection: socket.socket, *, host: str, our_name: str) -> None:
         super().__init__(local_hostname=our_name)
-        self._host = host  # what STARTTLS verifies the certificate against
+        self._host = host  # STARTTLS verifies the certificate against this
         self.sock = connection
 
     def login_xoauth2(self, user: str, token: str) -> None:
@@ -76,7 +80,10 @@ class _Smtp(smtplib.SMTP):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SmtpExchange:
-    """Reaches one server. ``our_name``: as which we greet it. ``redacted`` takes secrets out of what it says."""
+    """A client that delivers mail to one SMTP server.
+
+    ``helo_name``: the host name that we send in the greeting. ``redact`` removes secrets from the server's replies.
+    """
 
     server: str
     port: int
@@ -90,7 +97,10 @@ class SmtpExchange:
     tokens: AccessTokens | None = None
 
     def deliver(self, mail: bytes, *, sender: str, recipients: Sequence[str]) -> Outcome:
-        """``mail`` has CRLF line ends. Recipients that are refused while others are taken are named in the receipt's note."""
+        """Make one attempt, within the timeout, to deliver a mail, which must have CRLF line endings.
+
+        If only some recipients are rejected, the receipt's note names them.
+        """
         token = self.tokens.get() if self.tokens else ""
         if not isinstance(token, str):
             return token
@@ -105,6 +115,7 @@ class SmtpExchange:
         return _after(f"the SMTP exchange did not finish within {self.timeout}", begun=progress.begun)
 
     def _tried(self, mail: bytes, sender: str, recipients: Sequence[str], progress: _Progress) -> None:
+        """Deliver the mail in the worker thread, store the outcome in ``progress``, and close the connection."""
         try:
             progress.outcome = self._delivered(mail, sender, recipients, progress)
         except smtplib.SMTPNotSupportedError as refused:
@@ -112,13 +123,14 @@ class SmtpExchange:
             progress.outcome = Refused(why=f"{self._said(refused)} Nothing was sent", hint=hint)
         except smtplib.SMTPResponseException as refused:
             progress.outcome = self._answered(refused, begun=progress.begun)
-        except Exception as broken:  # noqa: BLE001  # whatever a server makes of the exchange, it is an answer that is missing
+        except Exception as broken:  # noqa: BLE001  # any error means no usable reply
             progress.outcome = _after(f"the connection failed: {self._said(broken)}", begun=progress.begun)
         finally:
             progress.done.set()
             _closed(progress)
 
     def _delivered(self, mail: bytes, sender: str, recipients: Sequence[str], progress: _Progress) -> Outcome:
+        """Run the SMTP dialogue for one mail (connect, MAIL, RCPT, DATA), and return its outcome."""
         smtp = self._greeted(progress)
         data = re.sub(rb"(?m)^\.", b"..", mail)
         smtp_says = smtp.mail(sender, [f"size={len(data)}"] if smtp.has_extn("size") else [])
@@ -126,7 +138,7 @@ class SmtpExchange:
             return self._judged(*smtp_says)
         refused = {one: said for one in recipients if (said := smtp.rcpt(one))[0] not in {250, 251}}
         if len(refused) == len(recipients):
-            return self._judged(*min(refused.values(), key=lambda said: said[0]))  # while one may be taken later, try again
+            return self._judged(*min(refused.values(), key=lambda said: said[0]))  # the lowest code wins, so 4xx is retried
         smtp_says = smtp.docmd("DATA")
         if smtp_says[0] != 354:
             return self._judged(*smtp_says)
@@ -145,7 +157,7 @@ class SmtpExchange:
         return Delivered(receipt=Receipt(did="sent", note=self._quoted(note)))
 
     def _greeted(self, progress: _Progress) -> smtplib.SMTP:
-        """A server that knows who we are, behind TLS where that is asked for."""
+        """Connect to the SMTP server, start TLS if it is configured, and log in."""
         connection = progress.socket = socket.create_connection((self.server, self.port), timeout=self.timeout.seconds)
         if self.security == "tls":
             connection = progress.socket = self.tls.wrap_socket(connection, server_hostname=self.server)
@@ -165,8 +177,9 @@ class SmtpExchange:
         return smtp
 
     def _answered(self, refused: smtplib.SMTPResponseException, *, begun: bool) -> Outcome:
+        """Convert an SMTP error response, including a failed login, to a send outcome."""
         said = refused.smtp_error if isinstance(refused.smtp_error, bytes) else str(refused.smtp_error).encode()
-        if begun or said == b"Line too long.":  # that is the library's own word for a server that does not speak SMTP
+        if begun or said == b"Line too long.":  # smtplib's error for a server that does not speak SMTP
             return _after(f"the connection failed: {self._said(refused)}", begun=begun)
         outcome = self._judged(refused.smtp_code, said)
         if isinstance(outcome, Refused) and isinstance(refused, smtplib.SMTPAuthenticationError):
@@ -177,7 +190,7 @@ class SmtpExchange:
         return outcome
 
     def _judged(self, code: int, said: bytes) -> Again | Refused:
-        """What a reply that is no success means: 4xx is for now, 5xx for good (RFC 5321, 4.2.1)."""
+        """Convert an SMTP failure code to an outcome: 5xx is a rejection, and others are retried (RFC 5321, 4.2.1)."""
         why = self._quoted(f"responded with {code}: {said.decode('utf-8', 'replace')}")
         if 500 <= code < 600:
             hint = "check the sender and the recipients in the routes file, and whether the server allows them"
@@ -185,23 +198,25 @@ class SmtpExchange:
         return Again(why=why)
 
     def _said(self, error: Exception) -> str:
+        """Return an exception's message as one short line without secrets."""
         return self._quoted(str(error).strip() or type(error).__name__)
 
     def _quoted(self, text: str) -> str:
+        """Return the server's text as one short, printable line without secrets."""
         plain = " ".join(self.redacted(text).split())
         plain = "".join(character if character.isprintable() else "\N{REPLACEMENT CHARACTER}" for character in plain)
         return plain if len(plain) <= _LONGEST_QUOTE else plain[: _LONGEST_QUOTE - 1] + "…"
 
 
 def _cut(connection: socket.socket | None) -> None:
-    """End a connection, whoever waits on it."""
+    """Shut down a socket, which also unblocks any thread that waits on it."""
     if connection is not None:
         with suppress(OSError):
             connection.shutdown(socket.SHUT_RDWR)
 
 
 def _closed(progress: _Progress) -> None:
-    """Close what was opened, by the thread that did."""
+    """Close the attempt's SMTP client or socket. Call this from the thread that opened it."""
     _cut(progress.socket)
     with suppress(OSError):
         if progress.smtp is not None:
@@ -211,4 +226,5 @@ def _closed(progress: _Progress) -> None:
 
 
 def _after(why: str, *, begun: bool) -> Again | Unsure:
+    """Return ``MaybeDelivered`` if sending of the mail data had started, and otherwise ``RetryLater``."""
     return Unsure(why=why) if begun else Again(why=why)

@@ -1,8 +1,7 @@
-"""A message as a mail's two bodies: plain text that reads well by itself, and HTML for 600 pixels, light and dark. Pure.
+"""Rendering of a message as an email subject, a plain text body, and a 600-pixel HTML body in light and dark.
 
-Takes a message; gives the subject, both bodies, and what was left out. Styles are inline, for many readers take out the rest;
-only the dark scheme needs a style sheet. Nothing is loaded from elsewhere. Gmail clips HTML after 102 KB: we stay under 80,000
-bytes.
+Styles are inline, because many mail clients remove style sheets. Only the dark scheme needs one. The HTML loads no external
+resources. Gmail clips HTML after 102 KB, so we stay under 80,000 bytes.
 """
 
 from __future__ import annotations
@@ -34,7 +33,7 @@ border-bottom-color:#39424d!important}
 
 
 class MailText(Struct, frozen=True, kw_only=True):
-    """``size``: of the HTML, in bytes."""
+    """The subject and both bodies of an email. ``size`` is the size of the HTML in bytes."""
 
     subject: str
     text: str
@@ -44,13 +43,14 @@ class MailText(Struct, frozen=True, kw_only=True):
 
 
 def mail_text(message: Message) -> MailText:
-    """Both bodies, from one fitted message: they never say different things."""
+    """Render a message as an email. Both bodies come from the same shortened message, so they always agree."""
     found, dropped = fitted(message, budget=BUDGET, size=lambda one: len(_html(one).encode()), room=_ROOM)
     html = _html(found)
     return MailText(subject=found.title, text=_text(found), html=html, size=len(html.encode()), dropped=dropped)
 
 
 def _text(message: Message) -> str:
+    """Render a message as the plain text body of an email."""
     lines = [message.title, "=" * min(len(message.title), 72), "", *([message.lead, ""] if message.lead else [])]
     lines += [f"{fact.label}: {fact.value}" for fact in message.facts]
     if message.trend is not None:
@@ -70,6 +70,7 @@ def _text(message: Message) -> str:
 
 
 def _html(message: Message) -> str:
+    """Render a message as the HTML body of an email."""
     colour = _COLOURS[message.tone]
     style = f"margin:0 0 12px;font-size:20px;line-height:1.3;color:{colour}"
     inside = [
@@ -101,6 +102,7 @@ _CELL: Final = "padding:2px 12px 2px 0;font-size:14px;line-height:1.4;vertical-a
 
 
 def _facts(message: Message) -> str:
+    """Render a message's facts and trend as an HTML table."""
     facts = [(fact.label, fact.value) for fact in message.facts]
     if message.trend is not None:
         facts.append((message.trend.label, figures(message.trend)))
@@ -114,11 +116,13 @@ def _facts(message: Message) -> str:
 
 
 def _section(section: Section) -> str:
+    """Render a section as an HTML heading and bullet list."""
     heading = f'<h2 class="ink" style="margin:16px 0 6px;font-size:15px;color:#1c2430">{escape(section.heading)}</h2>'
     return f'{heading}<ul style="margin:0;padding:0 0 0 18px">{"".join(_point(point) for point in section.points)}</ul>'
 
 
 def _point(point: Point) -> str:
+    """Render a list item as HTML, with a coloured mark for its tone."""
     mark = ""
     if point.tone != "neutral":
         said = f"{_MARKS[point.tone]} {_WORDS[point.tone]}"
@@ -128,6 +132,7 @@ def _point(point: Point) -> str:
 
 
 def _command(label: str, command: str) -> str:
+    """Render a labelled shell command as an HTML code block, or return "" if there is no command."""
     if not command:
         return ""
     style = (
@@ -138,9 +143,11 @@ def _command(label: str, command: str) -> str:
 
 
 def _links(links: tuple[Link, ...]) -> str:
+    """Render links as one HTML paragraph."""
     shown = [_anchor(link.text, link.url) if link.url else escape(link.text) for link in links]
     return f'<p class="ink" style="{_P};margin-top:16px">{" &middot; ".join(shown)}</p>' if shown else ""
 
 
 def _anchor(text: str, url: str) -> str:
+    """Render one HTML link, with its text and URL escaped."""
     return f'<a href="{escape(url)}" style="color:#0b5bd3">{escape(text)}</a>'

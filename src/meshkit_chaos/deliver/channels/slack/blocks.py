@@ -1,9 +1,8 @@
-"""A message as Slack's blocks, the same for a bot and an incoming webhook. Pure.
+"""Rendering of a message as Slack Block Kit blocks, for both bots and incoming webhooks.
 
-Takes a message and whom to ping; gives the blocks, the text that notifications show, and what was left out. Texts stand in
-``plain_text`` and rich-text elements, in which nothing is markup: a ``<!channel>`` in a title is shown, not obeyed. Limits:
-Slack's Block Kit reference (50 blocks, a header of 150 characters); for all blocks together none is documented, but about
-13,200 characters are refused with ``msg_blocks_too_long``, so we stay under 12,000.
+Text goes into ``plain_text`` and rich-text elements, which have no markup, so a ``<!channel>`` in a title notifies no one. The
+Block Kit reference allows 50 blocks and a header of 150 characters. It documents no total limit, but about 13,200 characters
+are rejected with ``msg_blocks_too_long``, so we stay under 12,000.
 """
 
 from __future__ import annotations
@@ -31,7 +30,10 @@ Block = dict[str, Any]
 
 
 class Blocks(Struct, frozen=True, kw_only=True):
-    """``size`` is of the blocks as JSON, in UTF-16 units."""
+    """A message rendered as Slack blocks, with the fallback text for push notifications.
+
+    ``size`` is the length of the blocks as JSON, in UTF-16 units.
+    """
 
     blocks: list[Block]
     text: str
@@ -40,7 +42,7 @@ class Blocks(Struct, frozen=True, kw_only=True):
 
 
 def slack_blocks(message: Message, *, people: Sequence[Block] = ()) -> Blocks:
-    """``people``: elements of ``pinged`` that really ping."""
+    """Render a message as Slack blocks within the size limit. ``mentions`` comes from ``build_mentions``."""
     found, dropped = fitted(message, budget=BUDGET, size=lambda one: _size(_blocks(one, people)), room=_ROOM)
     blocks = _blocks(found, people)
     said = f"{MARKS[found.tone]} {found.title}: {one_line(found.lead, _FALLBACK)}"
@@ -48,7 +50,7 @@ def slack_blocks(message: Message, *, people: Sequence[Block] = ()) -> Blocks:
 
 
 def pinged(names: Iterable[str], owners: Sequence[Owner]) -> list[Block]:
-    """The people and groups that Slack knows by an id, as elements that ping them; nobody else is pinged, ever."""
+    """Return mention elements for the named owners that have a valid Slack user or group id, and for no one else."""
     known = {name_key(owner.name): owner.slack for owner in owners}
     ids = list(dict.fromkeys(known.get(name_key(name), "") for name in names))
     return [
@@ -59,15 +61,17 @@ def pinged(names: Iterable[str], owners: Sequence[Owner]) -> list[Block]:
 
 
 def mrkdwn(text: str) -> str:
-    """Slack's three escapes: without a ``<`` there is no link, no mention and no date."""
+    """Escape ``&``, ``<`` and ``>`` for Slack, so that the text cannot form a link, a mention or a date."""
     return text.replace("&", "&amp;").replace("<", "&lt;").replace(">", "&gt;")
 
 
 def _size(blocks: list[Block]) -> int:
+    """Return the length of Slack blocks as JSON, in UTF-16 units."""
     return width(json.dumps(blocks, ensure_ascii=False))
 
 
 def _blocks(message: Message, people: Sequence[Block]) -> list[Block]:
+    """Convert a message to Slack blocks: a header, a rich-text body, and a footer with the cause key."""
     title = f"{MARKS[message.tone]} {message.title}"
     blocks: list[Block] = [{"type": "header", "text": {"type": "plain_text", "text": title, "emoji": False}}]
     body = [*_lead(message, people), *_facts(message)]
@@ -85,10 +89,12 @@ def _blocks(message: Message, people: Sequence[Block]) -> list[Block]:
 
 
 def _text(text: str, **style: bool) -> Block:
+    """Return a Slack rich-text element with optional styles, such as ``bold``."""
     return {"type": "text", "text": text, "style": style} if style else {"type": "text", "text": text}
 
 
 def _lead(message: Message, people: Sequence[Block]) -> list[Block]:
+    """Render a message's first paragraph, followed by the mentions, as Slack rich text."""
     elements: list[Block] = [_text(message.lead)] if message.lead else []
     for one in people:
         elements += [_text(" "), one]
@@ -96,7 +102,7 @@ def _lead(message: Message, people: Sequence[Block]) -> list[Block]:
 
 
 def _facts(message: Message) -> list[Block]:
-    """Facts and trend, a line each."""
+    """Render a message's facts and trend as Slack rich text, one per line."""
     facts = [(fact.label, fact.value) for fact in message.facts]
     if message.trend is not None:
         facts.append((message.trend.label, figures(message.trend)))
@@ -108,12 +114,14 @@ def _facts(message: Message) -> list[Block]:
 
 
 def _section(section: Section) -> list[Block]:
+    """Render a section as a bold heading and a bullet list in Slack rich text."""
     points = [{"type": "rich_text_section", "elements": _point(point)} for point in section.points]
     heading = {"type": "rich_text_section", "elements": [_text(f"\n{section.heading}", bold=True)]}
     return [heading, {"type": "rich_text_list", "style": "bullet", "elements": points}] if points else [heading]
 
 
 def _point(point: Point) -> list[Block]:
+    """Render a list item as Slack rich text, with an emoji for its tone."""
     mark = [] if point.tone == "neutral" else [_text(f"{MARKS[point.tone]} ")]
     if point.url:
         return [*mark, {"type": "link", "url": point.url, "text": point.text}]
@@ -121,6 +129,7 @@ def _point(point: Point) -> list[Block]:
 
 
 def _links(links: Sequence[Link]) -> list[Block]:
+    """Render links as one line of Slack rich text."""
     elements: list[Block] = []
     for link in links:
         elements += [_text(" · ")] if elements else []

@@ -1,9 +1,9 @@
-"""Slack by a bot: messages, answers in threads, edits in place, and a look whether it wrote.
+"""The sender that posts, edits, replies to and looks up messages through a Slack bot.
 
-Takes the settings of a channel; gives a ``Sender``. Slack answers 200 with ``"ok": false`` and a word: each documented word is
-told apart. Our key travels as message metadata, by which a message is found again (scopes: ``chat:write`` to write,
-``channels:history`` or ``groups:history`` to look). Source: Slack's reference of chat.postMessage, chat.update,
-conversations.history and conversations.replies.
+Slack reports errors with status 200, ``"ok": false`` and an error code, and each documented code is classified here. Our key is
+sent as message metadata, by which the message can be found again. Posting needs the scope ``chat:write``, and lookups need
+``channels:history`` or ``groups:history``. Source: Slack's reference for chat.postMessage, chat.update, conversations.history
+and conversations.replies.
 """
 
 from __future__ import annotations
@@ -40,20 +40,21 @@ API: Final = "https://slack.com/api"
 
 
 class SlackBot(Channel, frozen=True, kw_only=True):
-    """A bot: it edits, answers in threads, and can look whether it wrote. ``channel`` is an id (C…)."""
+    """The settings of a Slack bot channel, which supports edits, threads and lookups. ``channel`` is an id (C…)."""
 
     channel: str
     token: SecretRef
     api: str = API
 
     def open(self, context: SenderContext) -> Sender:
+        """Create the sender for this Slack bot."""
         return open_slack(self, context)
 
 
 EVENT: Final = "meshkit_chaos"
 _PAGES: Final = 10
 _EARLIER_S: Final = 6 * 3600
-"""How long before the decision the search for a message begins: clocks differ."""
+"""How long before a notification was decided the search for its message starts, because clocks differ."""
 _LATER: Final = frozenset({"ratelimited", "rate_limited", "request_timeout", "service_unavailable", "team_added_to_org"})
 _UNSURE: Final = frozenset({"internal_error", "fatal_error"})
 _OURS: Final = frozenset(
@@ -98,11 +99,11 @@ _HINTS: Final = {
 _GONE: Final = frozenset(
     {"message_not_found", "cant_update_message", "edit_window_closed", "thread_not_found", "cannot_reply_to_message"}
 )
-"""The message that should be edited or answered is not there any more, or not ours: nothing was done."""
+"""The errors that mean that the message to edit or reply to is gone or not ours, so nothing was posted."""
 
 
 def open_slack(settings: SlackBot, context: SenderContext) -> SlackSender:
-    """Raises CannotRun where the token cannot be read."""
+    """Create the sender for a Slack bot channel. Raises CannotRun if the token cannot be read."""
     token = context.secrets.read(settings.token, what=f"the token of {settings.id}")
     exchange = context.exchange(settings.reach, {"Authorization": f"Bearer {token}"})
     return SlackSender(settings, exchange=exchange, owners=context.owners)
@@ -110,7 +111,7 @@ def open_slack(settings: SlackBot, context: SenderContext) -> SlackSender:
 
 @dataclass(frozen=True, slots=True)
 class SlackSender:
-    """See ``sending.Sender``."""
+    """A ``Sender`` that posts notifications to a Slack channel through a bot, with threads and edits."""
 
     settings: SlackBot
     exchange: HttpExchange = field(kw_only=True)
@@ -120,7 +121,10 @@ class SlackSender:
 
     @property
     def rates(self) -> tuple[Rate, ...]:
-        """One message a second and channel; Slack allows "several hundred a minute" for all of a workspace."""
+        """The rate limits: one message per second and channel, and 200 per minute for the workspace.
+
+        Slack documents the workspace limit as "several hundred a minute".
+        """
         second = Duration(10**9)
         return (
             Rate(bucket=f"slack:{self.settings.channel}", count=1, per=second),
@@ -128,7 +132,7 @@ class SlackSender:
         )
 
     def render(self, action: Action, thread: Sequence[Delivery]) -> Rendered:
-        """The request as it is; its token is in no body."""
+        """Return a preview of the Slack API request. Its body does not contain the token."""
         method, document, dropped, size = self._request(action, self._root(thread))
         return Rendered(
             method=f"POST {method}",
@@ -141,13 +145,14 @@ class SlackSender:
         )
 
     def send(self, action: Action, thread: Sequence[Delivery]) -> Outcome:
-        """Write it; where what it edits or answers is gone, and so nothing was done, write it by itself."""
+        """Post or edit the message. If the message to edit or reply to is gone, post a standalone message instead."""
         root = self._root(thread)
         outcome = self._send(action, root) or self._send(action, "")
         assert outcome is not None, "only what has a root can miss it"
         return outcome
 
     def _send(self, action: Action, root: str) -> Outcome | None:
+        """Make one request to post or edit a message. Return None if the thread's first message is gone."""
         method, document, _, _ = self._request(action, root)
         answer = self.exchange.call("POST", self._url(method), json=document)
         if not isinstance(answer, Reply):
@@ -163,7 +168,7 @@ class SlackSender:
         return Delivered(receipt=_receipt("edited" if method == "chat.update" else "sent", found, self.settings.channel))
 
     def _request(self, action: Action, root: str) -> tuple[str, dict[str, Any], tuple[str, ...], int]:
-        """The method, its document, what was left out, and the size."""
+        """Return the Slack API method, its JSON body, the omitted message parts, and the size of the blocks."""
         people = pinged(action.message.mention, self.owners) if action.loud else []
         made = slack_blocks(action.message, people=people)
         keys = {"key": action.scoped(action.key), "thread": action.scoped(action.thread)}
@@ -183,7 +188,7 @@ class SlackSender:
         return "chat.postMessage", document, made.dropped, made.size
 
     def look(self, action: Action, thread: Sequence[Delivery]) -> Look:
-        """Page through what was written since, for a message that holds our key."""
+        """Search the Slack thread and the channel history for a message that carries this notification's key."""
         root = self._root(thread)
         query = {"channel": self.settings.channel, "include_all_metadata": "true", "limit": "200"}
         if not (root and action.edits):
@@ -195,6 +200,7 @@ class SlackSender:
         return self._looked("conversations.history", query, action.scoped(action.key))
 
     def _looked(self, method: str, query: dict[str, str], key: str) -> Look:
+        """Page through the messages that a Slack API method lists, to find the one with this key in its metadata."""
         cursor = ""
         for _ in range(_PAGES):
             answer = self.exchange.call("GET", self._url(method), query={**query, "cursor": cursor} if cursor else query)
@@ -219,7 +225,7 @@ class SlackSender:
         return CannotLook(why=f"{method}: more than {_PAGES} pages of messages were posted since the attempt")
 
     def _failed(self, word: str, answer: Reply) -> Outcome:
-        """What a documented error word means."""
+        """Convert a Slack error code to a retry, an unknown outcome or a rejection."""
         why = f"Slack rejected the request: {self.exchange.said(answer)}"
         if word in _LATER:
             return Again(why=why, after=self.exchange.wait(answer), everybody=word in {"ratelimited", "rate_limited"})
@@ -230,29 +236,32 @@ class SlackSender:
         return Refused(why=why, hint=_HINTS.get(word, "look up this error code in Slack's reference for chat.postMessage"))
 
     def _url(self, method: str) -> str:
+        """Return the URL of a Slack API method."""
         return f"{self.settings.api.rstrip('/')}/{method}"
 
     def _root(self, thread: Sequence[Delivery]) -> str:
-        """The timestamp of the thread's first message; of one in a channel that the routes named before, nothing."""
+        """Return the Slack timestamp of the thread's first message in the currently configured channel, or ""."""
         known = [earlier.receipt.details for earlier in thread if earlier.receipt and earlier.receipt.details.get("ts")]
         return next((one["ts"] for one in known if one.get("asked", self.settings.channel) == self.settings.channel), "")
 
     def close(self) -> None:
-        """Nothing is kept open."""
+        """Do nothing, because the sender keeps no connection open."""
 
 
 def _receipt(did: str, found: dict[str, Any], asked: str) -> Receipt:
-    """``asked``: the channel as the routes name it, which Slack may name otherwise."""
+    """Build the receipt for a Slack message. ``channel`` is the configured name, which may differ from Slack's."""
     ts = str(found.get("ts", ""))
     return Receipt(did=did, reference=ts, details={"channel": str(found.get("channel") or asked), "asked": asked, "ts": ts})
 
 
 def _next_cursor(page: dict[str, Any]) -> str:
+    """Return the pagination cursor of a Slack response, or "" if it has none."""
     metadata = page.get("response_metadata")
     return str(metadata.get("next_cursor") or "") if isinstance(metadata, dict) else ""
 
 
 def _key(message: dict[str, Any]) -> object:
+    """Return the notification key in a Slack message's metadata, or None if the message is not ours."""
     metadata = message.get("metadata")
     payload = metadata.get("event_payload") if isinstance(metadata, dict) and metadata.get("event_type") == EVENT else None
     return payload.get("key") if isinstance(payload, dict) else None

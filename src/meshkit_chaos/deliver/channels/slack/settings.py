@@ -1,4 +1,4 @@
-"""A bot in Slack as the routes file describes it: keys, defaults and checks. Pure."""
+"""The keys, defaults and lint checks of a Slack bot channel in the routes file."""
 
 from __future__ import annotations
 
@@ -19,6 +19,7 @@ class SlackText(ChannelKeys):
     api: Address | None = key("The URL of the Slack API.", default=API)
 
     def settings(self, name: str) -> SlackBot:
+        """Convert the parsed keys to the settings of the Slack bot channel ``name``, with defaults filled in."""
         return SlackBot(
             id=name,
             reach=self.reach(),
@@ -28,5 +29,6 @@ class SlackText(ChannelKeys):
         )
 
     def lint(self, *, at: At) -> None:
+        """Report incomplete TLS settings, and an invalid or unencrypted API URL."""
         super().lint(at=at)
         lint_address(self.api, at=at.below("api"))

@@ -1,7 +1,7 @@
-"""Slack by an incoming webhook: one message after the other; no edits, no threads, no way to look.
+"""The sender that posts messages to a Slack incoming webhook, without edits, threads or lookups.
 
-Takes the settings of a channel, whose address is a secret; gives a ``Sender``. Slack answers ``ok`` as text, or a word with a
-status. Source: Slack's guide "Sending messages using incoming webhooks".
+The webhook URL is a secret. Slack responds with the text ``ok``, or with an error status and code. Source: Slack's guide
+"Sending messages using incoming webhooks".
 """
 
 from __future__ import annotations
@@ -24,23 +24,24 @@ from meshkit_chaos.slo import Duration
 
 
 class SlackWebhook(Channel, frozen=True, kw_only=True):
-    """An incoming webhook: one message after the other, no edits, no threads."""
+    """The settings of a Slack incoming webhook channel, which has no edits or threads."""
 
     url: SecretRef
 
     def open(self, context: SenderContext) -> Sender:
+        """Create the sender for this Slack webhook."""
         return open_slack_webhook(self, context)
 
 
 def open_slack_webhook(settings: SlackWebhook, context: SenderContext) -> SlackWebhookSender:
-    """Raises CannotRun where the address cannot be read."""
+    """Create the sender for a Slack incoming webhook. Raises CannotRun if the secret URL cannot be read."""
     url = secret_address(settings.url, context, of=settings.id)
     return SlackWebhookSender(settings, url=url, exchange=context.exchange(settings.reach), owners=context.owners)
 
 
 @dataclass(frozen=True, slots=True)
 class SlackWebhookSender(OneWay):
-    """See ``sending.Sender``. Unsure, it sends again: a message twice is less harm than none."""
+    """A ``Sender`` that posts to a Slack incoming webhook, and sends again if an outcome is unknown."""
 
     CANNOT_LOOK: ClassVar[str] = "a Slack webhook cannot be queried for delivered messages"
 
@@ -51,9 +52,11 @@ class SlackWebhookSender(OneWay):
 
     @property
     def rates(self) -> tuple[Rate, ...]:
+        """The rate limit for this webhook: one message per second."""
         return (Rate(bucket=f"slack-webhook:{self.settings.id}", count=1, per=Duration(10**9)),)
 
     def render(self, action: Action, thread: Sequence[Delivery]) -> Rendered:
+        """Return a preview of the webhook request, which shows only the host of the secret URL."""
         del thread
         made = self._made(action)
         return Rendered(
@@ -67,6 +70,7 @@ class SlackWebhookSender(OneWay):
         )
 
     def send(self, action: Action, thread: Sequence[Delivery]) -> Outcome:
+        """Post the notification to the Slack webhook, in one attempt."""
         del thread
         answer = self.exchange.call("POST", self.url, json=_document(self._made(action)))
         if not isinstance(answer, Reply):
@@ -76,8 +80,10 @@ class SlackWebhookSender(OneWay):
         return Delivered(receipt=Receipt(did="sent"))
 
     def _made(self, action: Action) -> Blocks:
+        """Render a notification as Slack blocks, with mentions if it is urgent."""
         return slack_blocks(action.message, people=pinged(action.message.mention, self.owners) if action.loud else [])
 
 
 def _document(made: Blocks) -> dict[str, Any]:
+    """Return the JSON body for a Slack webhook request, with link previews turned off."""
     return {"text": made.text, "blocks": made.blocks, "unfurl_links": False, "unfurl_media": False}

@@ -1,4 +1,4 @@
-"""An incoming webhook of Slack as the routes file describes it. Pure."""
+"""The keys of a Slack incoming webhook channel in the routes file."""
 
 from __future__ import annotations
 
@@ -13,4 +13,5 @@ class SlackWebhookText(ChannelKeys):
     url: Secret = needed("A reference to the webhook URL, which is a secret.", examples=[{"env": "SLACK_WEBHOOK"}])
 
     def settings(self, name: str) -> SlackWebhook:
+        """Convert the parsed keys to the settings of the Slack webhook channel ``name``."""
         return SlackWebhook(id=name, reach=self.reach(), url=reference(self.url))

@@ -1,9 +1,9 @@
-"""A message as an Adaptive Card in the envelope that the app Workflows takes. Pure.
+"""Rendering of a message as an Adaptive Card, in the envelope that Microsoft Teams Workflows accepts.
 
-Takes a message and whom to ping; gives the envelope, its size, and what was left out. Texts stand in text runs, which know no
-Markdown. Teams refuses a message over 28 KB as it is *after* the service has widened it (one of 24,453 bytes was refused as
-28,897), so we stay under 20,000 bytes, counted with every character outside ASCII written as an escape. Version 1.4, for that
-is what Teams shows everywhere. Source: Microsoft's Adaptive Cards schema, and "Create incoming webhooks with Workflows".
+Text goes into text runs, which have no Markdown. Teams rejects a message that exceeds 28 KB *after* the service has expanded it
+(24,453 bytes were rejected as 28,897), so we stay under 20,000 bytes, counting each non-ASCII character as an escape sequence.
+Cards use version 1.4, which all Teams clients can display. Sources: Microsoft's Adaptive Cards schema, and "Create incoming
+webhooks with Workflows".
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ Element = dict[str, Any]
 
 
 class Card(Struct, frozen=True, kw_only=True):
-    """``size`` in bytes, as the budget counts them."""
+    """A message rendered as a Teams Adaptive Card, with its size in bytes and the parts that were omitted to fit."""
 
     envelope: Element
     size: int
@@ -41,14 +41,14 @@ class Card(Struct, frozen=True, kw_only=True):
 
 
 def teams_card(message: Message, *, people: Sequence[Owner] = ()) -> Card:
-    """``people``: owners of ``pinged`` that are really to be pinged."""
+    """Render a message as a Teams card within the size limit. ``mentions`` comes from ``select_mentions``."""
     found, dropped = fitted(message, budget=BUDGET, size=lambda one: _size(_envelope(one, people)), room=_ROOM)
     envelope = _envelope(found, people)
     return Card(envelope=envelope, size=_size(envelope), dropped=dropped)
 
 
 def pinged(names: Iterable[str], owners: Sequence[Owner]) -> list[Owner]:
-    """The owners whom Teams knows by an address or id; nobody else is pinged, ever."""
+    """Return the named owners that have a valid Teams address or id. No one else is ever mentioned."""
     wanted = {name_key(name) for name in names}
     known = (structs.replace(owner, teams=plain_address(owner.teams)) for owner in owners if name_key(owner.name) in wanted)
     return [
@@ -59,10 +59,12 @@ def pinged(names: Iterable[str], owners: Sequence[Owner]) -> list[Owner]:
 
 
 def _size(envelope: Element) -> int:
+    """Return the size of a card as ASCII-only JSON, in bytes."""
     return len(json.dumps(envelope))
 
 
 def _envelope(message: Message, people: Sequence[Owner]) -> Element:
+    """Build the JSON body of a Teams webhook request, which contains the message as an Adaptive Card."""
     card: Element = {
         "$schema": "http://adaptivecards.io/schemas/adaptive-card.json",
         "type": "AdaptiveCard",
@@ -81,11 +83,13 @@ def _envelope(message: Message, people: Sequence[Owner]) -> Element:
 
 
 def _title(message: Message) -> Element:
+    """Render a message's title as a card banner, coloured by its tone."""
     run = _run(f"{_MARKS[message.tone]} {message.title}", size="Large", weight="Bolder")
     return {"type": "Container", "style": _STYLES[message.tone], "bleed": True, "items": [_line(run)]}
 
 
 def _body(message: Message, people: Sequence[Owner]) -> list[Element]:
+    """Render a message's lead, mentions, facts, sections, command and cause key as card elements."""
     body = [_line(_run(line)) for line in message.lead.split("\n") if line]
     if people:
         body.append({"type": "TextBlock", "text": " ".join(_at(owner) for owner in people), "wrap": True})
@@ -105,36 +109,42 @@ def _body(message: Message, people: Sequence[Owner]) -> list[Element]:
 
 
 def _section(section: Section) -> list[Element]:
+    """Render a section as card elements: a bold heading, and one line for each item."""
     heading = _line(_run(section.heading, weight="Bolder"), spacing="Medium")
     return [heading, *(_line(_point(point), spacing="Small") for point in section.points)]
 
 
 def _point(point: Point) -> Element:
+    """Render a list item as a card text run, with a mark for its tone and an optional link."""
     run = _run(f"{_MARKS[point.tone]} {point.text}")
     return {**run, "selectAction": {"type": "Action.OpenUrl", "url": point.url}} if point.url else run
 
 
 def _line(*runs: Element, **more: str) -> Element:
+    """Return an Adaptive Card ``RichTextBlock`` that contains these text runs."""
     return {"type": "RichTextBlock", "inlines": list(runs), **more}
 
 
 def _run(text: str, **style: object) -> Element:
+    """Return an Adaptive Card ``TextRun`` with escaped text and optional styles."""
     return {"type": "TextRun", "text": _text(text), **style}
 
 
 def _text(text: str) -> str:
-    """Cards know one thing beside Markdown: ``{{DATE(…)}}``. Without two braces together there is none."""
+    """Break up ``{{``, so that a card does not evaluate text such as ``{{DATE(…)}}``."""
     return text.replace("{{", "{\N{WORD JOINER}{")
 
 
 def _at(owner: Owner) -> str:
+    """Return the ``<at>`` tag that mentions an owner in Teams."""
     return f"<at>{_name(owner)}</at>"
 
 
 def _name(owner: Owner) -> str:
-    """An owner's name as both places of a mention hold it: without anything that is Markdown or markup."""
+    """Return an owner's name for a Teams mention, without Markdown or markup characters."""
     return re.sub(r"[^\w .]", " ", one_line(owner.name, 60)).replace("_", " ").strip() or "owner"
 
 
 def _entity(owner: Owner) -> Element:
+    """Return the entity that links an owner's ``<at>`` tag to their Teams account."""
     return {"type": "mention", "text": _at(owner), "mentioned": {"id": owner.teams, "name": _name(owner)}}

@@ -1,11 +1,10 @@
-"""Microsoft Teams by a webhook of the app Workflows: cards go in; whether anybody sees them, it does not say.
+"""The sender that posts cards to Microsoft Teams through a Workflows webhook, whose URL is a secret.
 
-Takes the settings of a channel, whose address is a secret; gives a ``Sender``. The answer (202, sometimes 200) means that a
-flow was started, not that it showed anything: a receipt says so with ``shown`` False. There are no edits, no threads and no way
-to look.
+A successful response (202, sometimes 200) means only that a flow was started, so receipts have ``shown`` set to False. There
+are no edits, threads or lookups.
 
-A workflow's response has no body. The older Office 365 connectors answer 200 with the number of messages posted, and report a
-failure with status 200 too, as text that contains the real status.
+A workflow's response has no body. The older Office 365 connectors respond with 200 and the number of messages posted. They also
+report a failure with status 200, as text that contains the real status.
 """
 
 from __future__ import annotations
@@ -31,11 +30,12 @@ from meshkit_chaos.slo import Duration
 
 
 class Teams(Channel, frozen=True, kw_only=True):
-    """A webhook of the app Workflows in Microsoft Teams."""
+    """The settings of a channel that posts to a Microsoft Teams Workflows webhook."""
 
     url: SecretRef
 
     def open(self, context: SenderContext) -> Sender:
+        """Create the sender for this Teams webhook."""
         return open_teams(self, context)
 
 
@@ -45,14 +45,14 @@ _WRAPPED_STATUS: Final = re.compile(rb"returned HTTP error ([45][0-9][0-9])\b")
 
 
 def open_teams(settings: Teams, context: SenderContext) -> TeamsSender:
-    """Raises CannotRun where the address cannot be read."""
+    """Create the sender for a Teams channel. Raises CannotRun if the secret URL cannot be read."""
     url = secret_address(settings.url, context, of=settings.id)
     return TeamsSender(settings, url=url, exchange=context.exchange(settings.reach), owners=context.owners)
 
 
 @dataclass(frozen=True, slots=True)
 class TeamsSender(OneWay):
-    """See ``sending.Sender``. Unsure, it sends again: a card twice is less harm than none."""
+    """A ``Sender`` that posts cards to a Microsoft Teams webhook, and sends again if an outcome is unknown."""
 
     CANNOT_LOOK: ClassVar[str] = "a Teams workflow cannot be queried for delivered messages"
 
@@ -63,10 +63,11 @@ class TeamsSender(OneWay):
 
     @property
     def rates(self) -> tuple[Rate, ...]:
-        """Teams throttles a channel at four a second; one is kind to its readers too."""
+        """The rate limit: one card per second, well below the four per second at which Teams throttles a channel."""
         return (Rate(bucket=f"teams:{self.settings.id}", count=1, per=Duration(10**9)),)
 
     def render(self, action: Action, thread: Sequence[Delivery]) -> Rendered:
+        """Return a preview of the Teams request, which shows only the host of the secret URL."""
         del thread
         card = self._card(action)
         return Rendered(
@@ -79,12 +80,13 @@ class TeamsSender(OneWay):
         )
 
     def send(self, action: Action, thread: Sequence[Delivery]) -> Outcome:
+        """Post the notification as a card to Teams, in one attempt."""
         del thread
         answer = self.exchange.call("POST", self.url, json=self._card(action).envelope)
         return self._outcome(answer) if isinstance(answer, Reply) else answer
 
     def _outcome(self, reply: Reply) -> Outcome:
-        """Interpret a 2xx response."""
+        """Convert a 2xx response from Teams to an outcome. Its body may still report a failure."""
         if reply.status in {200, 202} and not reply.broken and _ACCEPTED.fullmatch(reply.body.strip()):
             return Delivered(receipt=Receipt(did="sent", shown=False, note=NOTE))
         why = self.exchange.unexpected(reply, "the confirmation of Teams")
@@ -97,4 +99,5 @@ class TeamsSender(OneWay):
         return Refused(why=why, hint="check the workflow's run history; if it has a Response action, leave its body empty")
 
     def _card(self, action: Action) -> Card:
+        """Render a notification as a Teams card, with mentions if it is urgent."""
         return teams_card(action.message, people=pinged(action.message.mention, self.owners) if action.loud else ())

@@ -1,4 +1,4 @@
-"""A webhook of Microsoft Teams as the routes file describes it. Pure."""
+"""The keys of a Microsoft Teams channel in the routes file."""
 
 from __future__ import annotations
 
@@ -13,4 +13,5 @@ class TeamsText(ChannelKeys):
     url: Secret = needed("A reference to the workflow URL, which is a secret.", examples=[{"env": "TEAMS_WEBHOOK"}])
 
     def settings(self, name: str) -> Teams:
+        """Convert the parsed keys to the settings of the Teams channel ``name``."""
         return Teams(id=name, reach=self.reach(), url=reference(self.url))

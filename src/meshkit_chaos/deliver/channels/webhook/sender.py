@@ -1,8 +1,8 @@
-"""The generic webhook: one versioned JSON document a message, signed, to an address of one's own.
+"""The sender that posts each notification as signed, versioned JSON to a custom webhook.
 
-Takes the settings of a channel, whose address and key are secrets; gives a ``Sender``. ``Idempotency-Key`` is the same however
-often a message is sent, so a receiver that keeps the keys it has seen gets each message once. A 2xx response is a delivery,
-unless its body is an HTML page: that is what a login page in front of the receiver returns.
+The URL and the signing key are secrets. ``Idempotency-Key`` is the same for every attempt, so a receiver can discard
+duplicates. A 2xx response counts as a delivery unless its body is an HTML page, which indicates a login page in front of the
+receiver.
 """
 
 from __future__ import annotations
@@ -31,12 +31,13 @@ from meshkit_chaos.slo import Duration
 
 
 class Webhook(Channel, frozen=True, kw_only=True):
-    """JSON to an address of one's own, signed with a shared secret."""
+    """The settings of a channel that posts JSON, signed with a shared secret, to a custom URL."""
 
     url: SecretRef
     secret: SecretRef
 
     def open(self, context: SenderContext) -> Sender:
+        """Create the sender for this webhook."""
         return open_webhook(self, context)
 
 
@@ -62,7 +63,7 @@ class Document(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def open_webhook(settings: Webhook, context: SenderContext) -> WebhookSender:
-    """Raises CannotRun where the address or the key cannot be read."""
+    """Create the sender for a custom webhook. Raises CannotRun if the URL or the signing key cannot be read."""
     url = secret_address(settings.url, context, of=settings.id)
     secret = context.secrets.read(settings.secret, what=f"the secret of {settings.id}")
     return WebhookSender(settings, url=url, secret=secret, exchange=context.exchange(settings.reach))
@@ -70,7 +71,7 @@ def open_webhook(settings: Webhook, context: SenderContext) -> WebhookSender:
 
 @dataclass(frozen=True, slots=True)
 class WebhookSender(OneWay):
-    """See ``sending.Sender``. Unsure, it sends again: the key is the same."""
+    """A ``Sender`` that posts signed JSON to a webhook. After an unknown outcome, it resends with the same key."""
 
     CANNOT_LOOK: ClassVar[str] = "a webhook cannot be queried for delivered messages"
 
@@ -81,9 +82,11 @@ class WebhookSender(OneWay):
 
     @property
     def rates(self) -> tuple[Rate, ...]:
+        """The rate limit for this webhook: ten requests per second."""
         return (Rate(bucket=f"webhook:{self.settings.id}", count=10, per=Duration(10**9)),)
 
     def render(self, action: Action, thread: Sequence[Delivery]) -> Rendered:
+        """Return a preview of the webhook request, which shows only the host of the secret URL."""
         del thread
         document, dropped = webhook_document(action)
         return Rendered(
@@ -96,6 +99,7 @@ class WebhookSender(OneWay):
         )
 
     def send(self, action: Action, thread: Sequence[Delivery]) -> Outcome:
+        """Sign the notification and post it to the webhook, in one attempt."""
         del thread
         body = json_bytes(webhook_document(action)[0])
         signed = signature(self.secret, body, at_s=self.exchange.clock.wall_ns() // 10**9)
@@ -109,7 +113,7 @@ class WebhookSender(OneWay):
 
 
 def webhook_document(action: Action) -> tuple[dict[str, Any], tuple[str, ...]]:
-    """The document, and what was left out of it."""
+    """Return the JSON body of the webhook request for a notification, and the parts that were omitted to fit."""
     found, dropped = fitted(
         action.message, budget=BUDGET - 32 * 2**10, size=lambda one: len(msgspec.json.encode(one)), room=_ROOM
     )
@@ -130,7 +134,7 @@ def webhook_document(action: Action) -> tuple[dict[str, Any], tuple[str, ...]]:
 
 
 def webhook_schema_json() -> bytes:
-    """The JSON Schema of the document, as it is published."""
+    """Return the published JSON Schema of the webhook request body."""
     schema = msgspec.json.schema(Document)
     for definition in schema["$defs"].values():
         if "description" in definition:  # docstrings keep their indentation before Python 3.13
@@ -142,10 +146,11 @@ def webhook_schema_json() -> bytes:
 
 
 def header_value(text: str) -> str:
-    """A text as one header can hold it."""
+    """Make text safe for an HTTP header: at most 500 characters, with all but visible ASCII replaced by hyphens."""
     return "".join(character if "!" <= character <= "~" else "-" for character in text[:500])
 
 
 def _ticket(ticket: Ticket) -> Ticket:
+    """Sanitise and shorten a ticket's owner and labels for the webhook body."""
     labels = tuple(one_line(label, 100) for label in ticket.labels[:20])
     return msgspec.structs.replace(ticket, owner=one_line(ticket.owner, 100), labels=labels)

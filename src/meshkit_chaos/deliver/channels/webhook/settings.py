@@ -1,4 +1,4 @@
-"""The generic webhook as the routes file describes it. Pure."""
+"""The keys of a custom webhook channel in the routes file."""
 
 from __future__ import annotations
 
@@ -16,4 +16,5 @@ class WebhookText(ChannelKeys):
     )
 
     def settings(self, name: str) -> Webhook:
+        """Convert the parsed keys to the settings of the webhook channel ``name``."""
         return Webhook(id=name, reach=self.reach(), url=reference(self.url), secret=reference(self.secret))

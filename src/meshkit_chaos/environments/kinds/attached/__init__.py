@@ -1,1 +1,1 @@
-"""A mesh that already runs, broken by the operator's commands: its levers, and how it is opened."""
+"""The ``attached`` environment kind: a system that is already running, controlled by user-configured commands."""

@@ -1,4 +1,4 @@
-"""How a mesh that others run is registered and opened."""
+"""The driver that registers and opens a system that is already running."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from meshkit_chaos.scenario.environment import EnvironmentDescription
 
 
 class AttachedDriver(Driver):
-    """Nothing is deployed, so there is nothing to tear down and no log to collect."""
+    """The driver for attached environments. Nothing is deployed, so there is no teardown and no log to collect."""
 
     def register(self, request: EnvironmentRequest) -> EnvironmentState:
         return register(

@@ -1,8 +1,8 @@
-"""A mesh that already runs (containers, pods, machines): its levers and its state are commands that the operator configured.
+"""An environment that is already running (containers, pods, machines), controlled and observed by user commands.
 
-Nothing is deployed or torn down. What is known of it lies in a state folder, as of an environment that is up, so that a
-watchdog or ``recover`` can undo faults from another process, and on another boot of this machine. A lever that reports success
-is not believed: what counts is what ``observe`` sees. An observation that cannot be made is a problem, never a state.
+Nothing is deployed or torn down. Its state is saved like that of a persistent environment, so the watchdog or ``recover`` can
+revert faults from another process, even after a reboot. A lever's report of success is not trusted: only observation counts. A
+failed observation is an error, never a member state.
 """
 
 from __future__ import annotations
@@ -60,7 +60,7 @@ _NO: Final = 1
 _INSTALL: Final = "install the program, or give its path; a path that contains '/' is relative to the environment file"
 _DOWN: Final = MemberState(up=False, paused=False)
 _UNDOES: Final[frozenset[LeverName]] = frozenset({"start", "resume"})
-"""Pulled late, after whoever pulled it has died, these do no harm: so nothing has to be known of them beforehand."""
+"""These levers are harmless if they act after their caller has died, so they need not be recorded first."""
 
 
 def register(
@@ -72,7 +72,10 @@ def register(
     given: Mapping[str, str],
     may_run: Allowed,
 ) -> EnvironmentState:
-    """Write down how the mesh is reached. Being registered is the permission to run its own commands: CannotRun without it."""
+    """Save and return the state of an attached environment, which also grants permission to run its commands later.
+
+    Raises CannotRun if a command was not allowed, or a secret or program is missing.
+    """
     permission.refuse(use for use in permission.commands_of(description) if use.argv not in may_run)
     Secrets.of(description).refuse_missing()
     state = EnvironmentState(
@@ -91,7 +94,7 @@ def register(
 
 
 def missing_programs(state: EnvironmentState) -> tuple[str, ...]:
-    """What the environment's commands need and this machine does not have, each program once."""
+    """Return a message for each program that the environment's commands need and this machine lacks."""
     missing: dict[str, str] = {}
     for use in permission.commands_of(state.description):
         for spec in state.members:
@@ -102,12 +105,15 @@ def missing_programs(state: EnvironmentState) -> tuple[str, ...]:
 
 
 def _folder_of(description: EnvironmentDescription) -> Path:
-    """Where its commands run: beside the document that has them."""
+    """Return the directory of the environment file, in which its commands run."""
     return Path(description.path).parent
 
 
 class AttachedEnvironment:
-    """Implements ``Environment`` by commands. ``folder`` is its state folder."""
+    """An ``Environment`` that is controlled and observed through user-configured commands.
+
+    ``folder`` is its state directory.
+    """
 
     def __init__(self, state: EnvironmentState, folder: Path) -> None:
         if state.description.observe is None:
@@ -130,15 +136,18 @@ class AttachedEnvironment:
 
     @property
     def same_boot(self) -> bool:
-        """Its members are not processes of this boot; a restart of this machine changes nothing about them."""
+        """Always true, because rebooting this machine does not affect attached members."""
         return True
 
     def allow(self, more: Allowed) -> None:
-        """Let commands of scenarios be run besides."""
+        """Add commands, such as those of scenarios, to the allowlist."""
         self._may_run |= more
 
     def doubt(self, members: Collection[str]) -> None:
-        """Whoever looks well may still have a kill before it, which only the undo can call off: it is run in any case, once."""
+        """Mark members whose last action is unconfirmed, so that the next undo command runs whatever their state.
+
+        A member that appears healthy may still have a pending kill, which only the undo can cancel.
+        """
         self._in_doubt.update(members)
 
     def capabilities(self) -> Capabilities:
@@ -148,7 +157,7 @@ class AttachedEnvironment:
         raise EnvironmentProblem(f"environment {self.state.id} is attached, so it cannot be deployed")
 
     async def teardown(self) -> tuple[str, ...]:
-        """Nothing here was started by us, so nothing of it is ended, but for commands of ours that still run."""
+        """Kill our own commands that are still running. The members were not started by this tool, and are left alone."""
         return await self.quiesce()
 
     async def quiesce(self) -> tuple[str, ...]:
@@ -192,7 +201,7 @@ class AttachedEnvironment:
         )
 
     async def _check_command(self, spec: MemberSpec, check: CommandCheck, within: Duration) -> CheckResult:
-        """A check's command runs as a lever's does: with the environment that reaches the mesh."""
+        """Run a command check in the same way as a lever, with the environment variables needed to reach the members."""
         try:
             ended = await self._run(spec, check.argv, what=f"the check {check.argv[0]!r} of {spec.name}", within=within)
         except (EnvironmentProblem, CannotRun) as error:
@@ -237,14 +246,17 @@ class AttachedEnvironment:
         return self._running_since.get(member)
 
     async def _known_not_paused(self, spec: MemberSpec) -> bool:
-        """False where it cannot be told: to thaw what runs does no harm, to leave a member frozen does."""
+        """Return whether a member is known not to be paused.
+
+        Returns False if that cannot be determined: resuming a running member is harmless, but leaving one frozen is not.
+        """
         try:
             return not (await self._state_of(spec)).paused
         except EnvironmentProblem:
             return False
 
     async def _do(self, spec: MemberSpec, call: LeverCall) -> None:
-        """Run the lever's command. One that fails where the member already is as wanted has done no harm."""
+        """Run a lever's command. A failure is ignored if the member is already in the intended state."""
         name = lever_name(call)
         lever = self._description.levers.get(name)
         if lever is None:
@@ -269,7 +281,10 @@ class AttachedEnvironment:
             self._in_doubt.discard(spec.name)
 
     async def _until_gone(self, spec: MemberSpec, before: MemberState) -> None:
-        """Wait for a kill to be seen, but not for ever: whether it bit is for the run to say, not for the lever."""
+        """Wait until a killed or stopped member is down or replaced, for at most the lever timeout.
+
+        A timeout is not an error here, because the run decides whether the fault took effect.
+        """
         clock = SystemClock()
         until = clock.monotonic_ns() + self._description.lever_timeout.ns
         while clock.monotonic_ns() < until:
@@ -280,7 +295,10 @@ class AttachedEnvironment:
             await asyncio.sleep(_LOOK_EVERY_S)
 
     async def _until_running(self, spec: MemberSpec) -> None:
-        """A lever that ends with 0 and does nothing leaves a member frozen that everybody believes to be thawed."""
+        """Wait until a member is no longer paused. Raises EnvironmentProblem on timeout.
+
+        Otherwise, a resume command that succeeds without effect would leave the member frozen unnoticed.
+        """
         clock = SystemClock()
         until = clock.monotonic_ns() + self._description.lever_timeout.ns
         while (await self._state_of(spec)).paused:
@@ -326,7 +344,10 @@ class AttachedEnvironment:
         return dict(zip(self._specs, await asyncio.gather(*map(one, self._specs.values())), strict=True))
 
     async def _state_of(self, spec: MemberSpec) -> MemberState:
-        """Paused is asked first: a paused member may well not answer whether it is up, and it is."""
+        """Determine a member's state with the configured observations.
+
+        The paused check comes first, because a paused member is up but may not respond to the up check.
+        """
         paused = self._observe.paused is not None and await self._sees(spec, "paused", self._observe.paused)
         if not paused and not await self._sees(spec, "up", self._observe.up):
             return _DOWN
@@ -338,7 +359,7 @@ class AttachedEnvironment:
         return MemberState(up=True, paused=paused, identity=identity, binary_digest=binary, configuration_digest=configuration)
 
     async def _sees(self, spec: MemberSpec, what: str, sighting: AnsweredCheck) -> bool:
-        """Yes or no; raises EnvironmentProblem where it cannot be told."""
+        """Return whether a member is up or paused, as ``flag`` selects. Raises EnvironmentProblem if that is undetermined."""
         if not isinstance(sighting.check, CommandCheck):
             return (await self.check(spec.name, sighting.check, _ROLE_TIMEOUT)).ok
         told = f"whether {spec.name} is {what}"
@@ -352,6 +373,10 @@ class AttachedEnvironment:
         )
 
     async def _asked(self, spec: MemberSpec, what: str, argv: tuple[str, ...]) -> str:
+        """Return the first output line of the command that reports a member's identity, binary or configuration.
+
+        Returns an empty string if no command is configured. Raises EnvironmentProblem if it fails.
+        """
         if not argv:
             return ""
         ended = await self._observed(spec, argv, f"the {what} of {spec.name}")
@@ -362,12 +387,13 @@ class AttachedEnvironment:
         return ended.first_line
 
     async def _observed(self, spec: MemberSpec, argv: tuple[str, ...], told: str) -> Ended:
+        """Run an observation command for a member. ``question`` describes it in error messages."""
         return await self._run(spec, argv, what=f"the command that determines {told}", within=self._description.lever_timeout)
 
     async def _run(
         self, spec: MemberSpec, argv: tuple[str, ...], *, what: str, within: Duration, ledger: Ledger | None = None
     ) -> Ended:
-        """Run one allowed command, with what the document says that its commands need."""
+        """Run an allowed command for a member, with the environment variables that the environment file gives it."""
         runner = Runner.beside(self._description.path, secrets=self.secrets, may_run=self._may_run)
         env = {name: self.secrets.reveal(text) for name, text in spec.env.items()}
         return await runner.run(argv, what=what, values=spec.values, env=env, within=within, ledger=ledger)
@@ -384,7 +410,7 @@ class AttachedEnvironment:
 
 
 def _as_wanted(lever: LeverName, now: MemberState) -> bool:
-    """Whether a member is already as a lever would leave it."""
+    """Return whether a member is already in the state that a lever would put it in."""
     match lever:
         case "kill" | "stop":
             return not now.up

@@ -1,4 +1,4 @@
-"""The description of an attached mesh → member specs, with their templates filled in. Asks nobody."""
+"""Resolve the description of an attached environment into member specs, without contacting any member."""
 
 from __future__ import annotations
 
@@ -19,13 +19,16 @@ _OF_OPERATORS: Final = (
     *("USER", "LOGNAME", "XDG_RUNTIME_DIR", "XDG_CONFIG_HOME", "SSH_AUTH_SOCK"),
     *("DOCKER_HOST", "DOCKER_CONTEXT", "DOCKER_CONFIG", "CONTAINER_HOST", "KUBECONFIG"),
 )
-"""What the commands of an attached mesh need besides, to reach it as the operator does. None of these is a secret itself."""
+"""Extra variables that commands inherit to reach the system as the user does. None of them is itself a secret."""
 
 
 def resolve_attached(
     description: EnvironmentDescription, *, given: Mapping[str, str], seen: Mapping[str, str] | None = None
 ) -> tuple[MemberSpec, ...]:
-    """The members of a mesh that already runs: hosts and ports as the document has them. ``env`` is that of their commands."""
+    """Build the member specs of an attached environment, with the hosts and ports from its file.
+
+    Each spec's ``env`` is the environment for that member's commands, inherited from ``environ`` or this process.
+    """
     variables = document_values(description, given)
     values = {member.name: _place_of(member, index, variables) for index, member in enumerate(description.members, start=1)}
     joined = joined_values(description, values)
@@ -50,6 +53,7 @@ def resolve_attached(
 
 
 def _place_of(member: MemberDescription, index: int, variables: Mapping[str, str]) -> dict[str, str]:
+    """Return the template values of one attached member: the variables, and its name, index, host and ports."""
     values = {**variables, "member.name": member.name, "member.index": str(index)}
     if member.host:
         values["member.host"] = render(member.host, values)

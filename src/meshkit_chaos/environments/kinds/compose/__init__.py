@@ -1,1 +1,4 @@
-"""Members as the containers of a compose project. ``environment.py`` puts the parts together."""
+"""The `compose` environment kind, whose members are the containers of a Docker Compose project.
+
+``environment.py`` combines the other modules of this package.
+"""

@@ -1,4 +1,4 @@
-"""The containers of one project as the Engine sees them now, and which member each of them is."""
+"""The current containers of a Compose project, and the mapping from containers to members."""
 
 from __future__ import annotations
 
@@ -21,19 +21,19 @@ _ONE_OFF_LABEL: Final = "com.docker.compose.oneoff"
 
 
 def member_name(service: str) -> str:
-    """Services may have capitals, dots and underscores in their names; members may not."""
+    """Convert a service name to a member name, which cannot contain capitals, dots or underscores."""
     return re.sub(r"[^a-z0-9-]", "-", service.lower())
 
 
 @dataclass(frozen=True, slots=True)
 class Container:
-    """What ``docker inspect`` says of one."""
+    """One container, as described by ``docker inspect``."""
 
     facts: Mapping[str, Any]
 
     @classmethod
     def of_listing(cls, entry: Mapping[str, Any]) -> Container:
-        """As much as ``docker ps`` knows: whether it is up, and how it is reached."""
+        """Build a partial container from a ``docker ps`` entry, which has only its state and network details."""
         ports: dict[str, list[dict[str, str]]] = {}
         for port in entry["Ports"] or ():
             if port.get("PublicPort"):
@@ -49,12 +49,12 @@ class Container:
 
     @property
     def path(self) -> str:
-        """Where it is in the Engine's interface."""
+        """The container's URL path in the Docker Engine API."""
         return f"/containers/{self.id}"
 
     @property
     def up(self) -> bool:
-        """Docker also calls one running that waits for its restart policy."""
+        """Whether the container is running and not waiting for a restart, which Docker also reports as running."""
         return bool(self.facts["State"]["Running"] and not self.facts["State"]["Restarting"])
 
     @property
@@ -63,17 +63,17 @@ class Container:
 
     @property
     def exit_status(self) -> int | None:
-        """None while it runs, or is about to run again."""
+        """The container's exit code, or None while it is running or about to restart."""
         return None if self.facts["State"]["Running"] else int(self.facts["State"]["ExitCode"])
 
     @property
     def health(self) -> str:
-        """``starting``, ``healthy`` or ``unhealthy``; one without a health check is healthy."""
+        """The health status: ``starting``, ``healthy`` or ``unhealthy``. Without a health check, ``healthy``."""
         return str((self.facts["State"].get("Health") or {}).get("Status", "healthy"))
 
     @property
     def identity(self) -> str:
-        """Changes with every start."""
+        """The container's short id and start time, a value that changes with every start."""
         return f"{self.id[:12]}@{self.facts['State']['StartedAt']}"
 
     @property
@@ -86,37 +86,45 @@ class Container:
 
     @property
     def network_references(self) -> tuple[str, str]:
-        """The ``shared_network`` of those that use its namespace."""
+        """The ``shared_network`` values by which other containers can refer to this container's network namespace."""
         return f"container:{self.id}", f"container:{self.name}"
 
     @property
     def networks(self) -> Mapping[str, Mapping[str, Any]]:
+        """The container's settings in each Docker network, by network name."""
         return self.facts["NetworkSettings"]["Networks"] or {}
 
     @property
     def addresses(self) -> tuple[str, ...]:
-        """In all of its networks, IPv4 first; none while it is down."""
+        """The container's IP addresses in all its networks, IPv4 first. Empty while the container is down."""
         found = (network.get(key) for key in ("IPAddress", "GlobalIPv6Address") for network in self.networks.values())
         return tuple(address for address in found if address and self.up)
 
     @property
     def shared_network(self) -> str:
-        """``host`` or ``container:ID`` where its network namespace is not its own, else empty."""
+        """``host`` or ``container:ID`` if the container uses another network namespace than its own, otherwise empty."""
         mode = "host" if "host" in self.networks else str(self.facts["HostConfig"]["NetworkMode"])
         return mode if mode == "host" or mode.startswith("container:") else ""
 
     @property
     def volumes(self) -> frozenset[str]:
+        """The names of the Docker volumes that the container mounts."""
         return frozenset(mount["Name"] for mount in self.facts["Mounts"] or () if mount["Type"] == "volume")
 
     @property
     def anonymous_volumes(self) -> frozenset[str]:
-        """Those that were made for it. One that has ``volumes_from`` may have those of anybody."""
+        """The names of the anonymous volumes that Docker created for this container.
+
+        Empty if the container uses ``volumes_from``, because its volumes may then belong to another container.
+        """
         borrows = self.facts["HostConfig"].get("VolumesFrom")
         return frozenset(name for name in self.volumes if re.fullmatch("[0-9a-f]{64}", name) and not borrows)
 
     def configuration_digest(self, *, without: Collection[str]) -> str:
-        """Of its command, user, mount points and environment, ``without`` the variables that only a joining member has."""
+        """Return a hash of the container's command, user, mount points and environment variables.
+
+        ``without`` names the variables to leave out, which only a joining member has.
+        """
         config = self.facts["Config"]
         variables = sorted(entry for entry in config["Env"] or () if entry.partition("=")[0] not in without)
         mounts = sorted(mount["Destination"] for mount in self.facts["Mounts"] or ())
@@ -125,9 +133,10 @@ class Container:
 
 
 class ProjectContainers:
-    """Finds containers by Compose's labels, so that one which was made anew is still the same member.
+    """Finds a project's containers by their Compose labels, so that a recreated container is still the same member.
 
-    A container is called as its service is, or ``SERVICE-N`` where it is a further replica or ``members`` call it so.
+    A container is named after its service. Its name is ``SERVICE-N`` if it is an additional replica, or if ``members`` contains
+    that name.
     """
 
     def __init__(self, engine: DockerEngine, project: str, members: Collection[str]) -> None:
@@ -135,9 +144,10 @@ class ProjectContainers:
         self._ids: dict[str, str] = {}
 
     async def listed(self) -> dict[str, Container]:
-        """Members or not, running or not; but none of ``compose run``. Each is ``Container.of_listing``.
+        """Return all the project's containers by name, with only the details of ``docker ps``.
 
-        The Engine answers this at once, whereas ``inspect`` waits for a container that is slow to start its health check.
+        This includes stopped containers and non-members, but not the containers of ``compose run``. The Engine responds
+        immediately, whereas ``inspect`` waits for a container that is slow to start its health check.
         """
         entries = await self.engine.labelled("containers", f"{PROJECT_LABEL}={self.project}")
         entries = sorted(
@@ -147,17 +157,21 @@ class ProjectContainers:
         return {self._name(one["Labels"], services): Container.of_listing(one) for one in entries}
 
     async def all(self) -> dict[str, Container]:
-        """The same, with all that ``inspect`` says."""
+        """Return all the project's containers by name, with the full details of ``docker inspect``."""
         self._ids = ids = {name: one.id for name, one in sorted((await self.listed()).items())}
         found = await asyncio.gather(*map(self.by_id, ids.values()))
         return {name: container for name, container in zip(ids, found, strict=True) if container is not None}
 
     async def find(self, name: str) -> Container | None:
+        """Return the project's container with this member or service name, or None if there is none."""
         known = await self.by_id(self._ids[name]) if name in self._ids else None
         return known or (await self.all()).get(name)
 
     async def needed(self, name: str) -> Container:
-        """Raises EnvironmentProblem where there is none. It is not made anew: without its data it would not be the same."""
+        """Return the container with this name, or raise EnvironmentProblem if there is none.
+
+        A missing container is not recreated, because it would not be the same member without its data.
+        """
         container = await self.find(name)
         if container is None:
             raise EnvironmentProblem(
@@ -171,6 +185,7 @@ class ProjectContainers:
         return Container(facts) if facts is not None else None
 
     def _name(self, labels: Mapping[str, str], services: Collection[str]) -> str:
+        """Return a container's name: ``SERVICE``, or ``SERVICE-N`` for a replica."""
         service, number = member_name(labels[_SERVICE_LABEL]), labels.get(_NUMBER_LABEL, "1")
         numbered = f"{service}-{member_name(number)}"
         is_replica = number != "1" or (numbered in self.members and numbered not in services)

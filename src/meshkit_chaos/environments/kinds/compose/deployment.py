@@ -1,4 +1,4 @@
-"""A project that this tool deploys: its binaries, its containers, a member made anew, and its end."""
+"""Deployment of a Compose project: installing binaries, creating containers, and removing them again."""
 
 from __future__ import annotations
 
@@ -23,18 +23,21 @@ from meshkit_chaos.native.placing import open_placed, place
 from meshkit_chaos.native.verify import host_platform
 
 QUIET_S: Final = 1.0
-"""How long the Engine may still be making what a Compose that was killed had asked for."""
+"""How long the Engine may go on creating resources that a killed Compose process had requested."""
 _ANYBODY_RUNS: Final = 0o555
 
 
 def refuse_changed_binary(spec: MemberSpec, state: EnvironmentState) -> None:
-    """Before a start. Raises EnvironmentProblem where the copy is no longer what was verified."""
+    """Raise EnvironmentProblem if the copy of a member's binary has changed since it was verified."""
     if spec.binary:
         os.close(open_placed(Path(spec.argv[0]), state.binaries[spec.binary], name=spec.binary))
 
 
 class ProjectDeployment:
-    """``folder``: that of its state. Every method but ``remove`` raises EnvironmentProblem."""
+    """Deploys and removes the Compose project of an environment.
+
+    ``folder`` is the environment's state directory. Every method except ``remove`` raises EnvironmentProblem.
+    """
 
     def __init__(self, state: EnvironmentState, folder: Path, containers: ProjectContainers, project: ComposeProject) -> None:
         self._state, self._folder, self._containers, self._project = state, folder, containers, project
@@ -43,7 +46,7 @@ class ProjectDeployment:
         self._compose_finished = False
 
     def place_binaries(self) -> dict[str, BinaryFacts]:
-        """Copy and verify those that somebody runs."""
+        """Copy and verify every binary that a member runs, and return the results by binary name."""
         home, facts = Path(self._state.description.path).parent, {}
         for name, spec in {spec.binary: spec for spec in self._state.members if spec.binary}.items():
             binary, copy = self._state.description.binaries[name], Path(spec.argv[0])
@@ -56,11 +59,11 @@ class ProjectDeployment:
                 digest=binary.digest,
                 sbom=home / binary.sbom if binary.sbom else None,
             )
-            copy.chmod(_ANYBODY_RUNS)  # the container's user is not ours
+            copy.chmod(_ANYBODY_RUNS)  # the container may run as another user
         return facts
 
     async def up(self, location: EngineLocation, *, joining: str = "") -> None:
-        """All services, or only the member that is ``joining``. No port is ever opened to another machine."""
+        """Start all services, or only the ``joining`` member. No port is ever opened to another machine."""
         reveal = self._secrets.reveal
         changes = {
             spec.name: ServiceChanges(
@@ -79,7 +82,7 @@ class ProjectDeployment:
             self._volumes.write(f"of-{joining}" if joining else "first", anonymous)
 
     async def forget(self, member: str) -> None:
-        """Remove its container, and the project's volumes that nobody else has."""
+        """Remove a member's container, and those of its project volumes that no other container uses."""
         found = await self._containers.all()
         if (container := found.pop(member, None)) is None:
             return
@@ -89,7 +92,7 @@ class ProjectDeployment:
                 await self._containers.engine.call("DELETE", f"/volumes/{volume}", allow=GONE)
 
     async def remove(self) -> tuple[str, ...]:
-        """What is left, in words."""
+        """Remove the project and its copied binaries, and return a description of each leftover."""
         anonymous = frozenset[str]().union(*self._volumes.all().values())
         quiet_s = 0 if self._compose_finished else QUIET_S
         left = await remove_project(self._containers.engine, self._containers.project, anonymous=anonymous, quiet_s=quiet_s)

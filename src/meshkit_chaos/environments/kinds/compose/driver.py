@@ -1,4 +1,4 @@
-"""How a compose project is prepared, registered, opened and swept away, and what it needs of the Engine."""
+"""The driver of the `compose` kind: it checks the Docker Engine, and prepares, registers and removes projects."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ T = TypeVar("T")
 
 
 def _before_the_run(work: Coroutine[object, object, T]) -> T:
-    """Nothing is broken yet, so whatever goes wrong is a refusal."""
+    """Run a coroutine that precedes all faults, and convert its EnvironmentProblem to CannotRun."""
     try:
         return asyncio.run(work)
     except EnvironmentProblem as error:
@@ -51,7 +51,10 @@ def _say(line: str) -> None:
 
 
 class ComposeDriver(Driver):
-    """A project is found by its name, which holds the marker; so it can be removed without any state."""
+    """The driver for Docker Compose environments.
+
+    A project's name contains the environment's marker, so the project can be found and removed without any saved state.
+    """
 
     def __init__(self) -> None:
         self._kernels: dict[tuple[str, str], Mapping[str, str]] = {}
@@ -60,7 +63,10 @@ class ComposeDriver(Driver):
         return _before_the_run(self.prepared(request))
 
     async def prepared(self, request: EnvironmentRequest) -> ComposeEnvironment:
-        """Read the compose files, refuse what cannot work, and get the images. Raises EnvironmentProblem."""
+        """Read and validate the Compose files, fetch the images, and return the environment, not yet deployed.
+
+        Raises EnvironmentProblem if the plan cannot work on this Engine.
+        """
         plan, image = request.plan, settings_of(request.description).helper_image
         async with aclosing(DockerEngine(await current_engine())) as engine:
             state = resolved(request, engine.variables)
@@ -85,6 +91,7 @@ class ComposeDriver(Driver):
         return ComposeEnvironment(state, request.folder, may_run=request.may_run, project=project, shapes=shapes)
 
     def register(self, request: EnvironmentRequest) -> EnvironmentState:
+        """Check that every member has a container in an existing Compose project, and save the environment's state."""
         permission.refuse(use for use in permission.commands_of(request.description) if use.argv not in request.may_run)
         Secrets.of(request.description).refuse_missing()
         state = _before_the_run(_found_running(request))
@@ -95,11 +102,12 @@ class ComposeDriver(Driver):
         return ComposeEnvironment(state, folder)
 
     def halt(self, marker: str, *, data: str) -> None:
-        """A Compose that has outlived its runner would go on making containers."""
+        """Kill the processes with this marker, because a Compose that outlived its runner would go on creating containers."""
         del data
         kill_all(marker, within_s=2.0)
 
     async def sweep(self, description: EnvironmentDescription, *, marker: str, data: str) -> tuple[str, ...]:
+        """Remove the Compose project with this marker, and return a description of each leftover."""
         async with aclosing(DockerEngine(await current_engine())) as engine:
             return await remove_project(engine, project_name(marker), anonymous=(), quiet_s=QUIET_S)
 
@@ -108,7 +116,11 @@ class ComposeDriver(Driver):
         return await collect_from(environment.containers, into, environment.secrets.redactor)
 
     def lacking(self, plan: Plan) -> list[str]:
-        """``plan`` asks this too, and runs nothing that a document names: another helper image is tried by ``planned``."""
+        """Return the reasons why the Engine's kernel cannot inject the plan's network faults.
+
+        The ``plan`` command calls this too, and must run nothing that a YAML file names. A custom helper image is therefore
+        only tested by ``prepare``.
+        """
 
         async def tried() -> list[str]:
             async with aclosing(DockerEngine(await current_engine())) as engine:
@@ -122,13 +134,14 @@ class ComposeDriver(Driver):
             return [error.with_hint]
 
     async def _kernel(self, engine: DockerEngine, image: str) -> Mapping[str, str]:
-        """What it lacks; tried once for all scenarios."""
+        """Return the network features that the Engine's kernel lacks, with reasons. Cached for all scenarios."""
         if (engine.name, image) not in self._kernels:
             await fetch_helper(engine, image, _say)
             self._kernels[engine.name, image] = await missing_in_kernel(engine, image)
         return self._kernels[engine.name, image]
 
     def runner_needs(self, description: EnvironmentDescription) -> Iterator[str]:
+        """Yield a note for CI setup if the environment uses an existing project, which a hosted runner does not have."""
         if project := settings_of(description).project:
             yield (
                 f"the project {project} does not exist on a hosted runner; set DOCKER_HOST, or choose your own runner with "
@@ -137,13 +150,14 @@ class ComposeDriver(Driver):
 
 
 async def _mind_neighbours(engine: DockerEngine, model: Model) -> None:
+    """Reject host names that running containers already use, and warn about data shared with those containers."""
     neighbours = await running_containers(engine)
     refuse_taken_names(model, neighbours)
     sys.stderr.writelines(f"warning: {line}\n" for line in shared_data(model, neighbours))
 
 
 async def _found_running(request: EnvironmentRequest) -> EnvironmentState:
-    """Raises EnvironmentProblem where a member has no container there."""
+    """Return the state for an existing Compose project. Raises EnvironmentProblem if a member has no container."""
     async with aclosing(DockerEngine(await current_engine())) as engine:
         state = resolved(request, engine.variables)
         names = [spec.name for spec in state.members]

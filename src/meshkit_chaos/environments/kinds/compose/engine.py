@@ -1,4 +1,4 @@
-"""A small client of the Docker Engine's HTTP interface.
+"""A small client for the Docker Engine's HTTP API.
 
 A local socket is opened directly. Any other Engine (TLS, SSH, a context) is reached through ``docker system dial-stdio``, so
 that keys and certificates work exactly as they do for the user's own ``docker``.
@@ -31,7 +31,10 @@ _HEADER: Final = 8
 
 
 class DockerEngine:
-    """``variables`` name it, as ``current_engine`` gives them. Every method raises EnvironmentProblem."""
+    """A client for one Docker Engine. Every method raises EnvironmentProblem.
+
+    ``variables`` are the environment variables that select the Engine, as ``detect_engine`` returns them.
+    """
 
     def __init__(self, variables: Mapping[str, str]) -> None:
         self.variables = dict(variables)
@@ -46,7 +49,7 @@ class DockerEngine:
     async def call(
         self, method: str, path: str, *, body: object = None, allow: Collection[int] = (), **query: str | int
     ) -> httpx2.Response:
-        """``allow``: statuses of failure that the caller expects."""
+        """Send a request to the Engine and return the response. ``allow`` lists the error statuses that do not raise."""
         try:
             answer = await self._client.request(method, path, params=query, json=body)
         except httpx2.HTTPError as error:
@@ -56,12 +59,12 @@ class DockerEngine:
         return answer
 
     async def get(self, path: str, **query: str | int) -> Any:
-        """The answer as JSON; None for what does not exist."""
+        """Send a GET request and return the decoded JSON, or None if the resource does not exist."""
         answer = await self.call("GET", path, body=None, allow=GONE, **query)
         return None if answer.is_error else answer.json()
 
     async def labelled(self, what: str, label: str) -> list[dict[str, Any]]:
-        """The ``containers``, ``networks`` or ``volumes`` that bear a label, written as NAME=VALUE."""
+        """List the ``containers``, ``networks`` or ``volumes`` that have a label, given as NAME=VALUE."""
         filters = json.dumps({"label": [label]})
         if what == "containers":
             return list(await self.get("/containers/json", all=1, filters=filters))
@@ -69,7 +72,10 @@ class DockerEngine:
         return list((found["Volumes"] if what == "volumes" else found) or ())
 
     async def remove_container(self, container: str) -> None:
-        """With its anonymous volumes. Returns once it is gone, also where somebody else had begun to remove it."""
+        """Remove a container with its anonymous volumes, and wait until it is gone.
+
+        This also waits if another client had already started the removal.
+        """
         answer = await self.call("DELETE", f"/containers/{container}", allow=GONE_OR_BUSY, force=1, v=1)
         if answer.status_code == HTTPStatus.CONFLICT:
             for _ in range(100):
@@ -80,7 +86,7 @@ class DockerEngine:
 
     @contextlib.asynccontextmanager
     async def attached(self, container: str) -> AsyncIterator[httpcore2.AsyncNetworkStream]:
-        """A running container's standard input, and its output in frames."""
+        """Attach to a running container, and yield a stream to its stdin and from its multiplexed stdout."""
         path = f"/containers/{container}/attach?stream=1&stdin=1&stdout=1"
         try:
             async with self._client.stream("POST", path, headers={"Connection": "Upgrade", "Upgrade": "tcp"}) as answer:
@@ -99,6 +105,7 @@ class DockerEngine:
         self._dialers.clear()
 
     async def _connect(self) -> Streams:
+        """Open a connection to the Engine, by its Unix socket or through ``docker system dial-stdio``."""
         if self.name.startswith("unix://"):
             return await asyncio.open_unix_connection(self.name.removeprefix("unix://"))
         ours, theirs = socket.socketpair()
@@ -109,22 +116,23 @@ class DockerEngine:
                 stdin=theirs.fileno(),
                 stdout=theirs.fileno(),
                 stderr=asyncio.subprocess.PIPE,
-                start_new_session=True,  # Ctrl-C must not cut the line that the rollback needs
+                start_new_session=True,  # Ctrl-C must not close the connection needed for rollback
             )
             self._dialers = [*(one for one in self._dialers if one.returncode is None), dialer]
             return await asyncio.open_unix_connection(sock=ours.dup())
 
     async def _silent(self, error: Exception) -> EnvironmentProblem:
-        """Why there is no answer; a dialer knows more of that than the connection that it closed."""
+        """Build the error for an unresponsive Engine, preferring the stderr of ``dial-stdio`` as the reason."""
         why = str(error) or type(error).__name__
         if self._dialers and (errors := self._dialers[-1].stderr) is not None:
-            with contextlib.suppress(TimeoutError, RuntimeError):  # it runs on, or another request reads its words
+            with contextlib.suppress(TimeoutError, RuntimeError):  # still running, or another request is reading it
                 why = (await asyncio.wait_for(errors.read(), 0.5)).decode(errors="replace").strip() or why
         hint = "start Docker, or select another Engine with DOCKER_HOST; `docker info` must work for this user"
         return EnvironmentProblem(f"the Docker Engine at {self.name} does not respond: {why}", hint=hint)
 
 
 def _message(answer: httpx2.Response) -> str:
+    """Return the message in an error response of the Engine, or else its status code."""
     try:
         return str(answer.json()["message"])
     except (ValueError, LookupError, TypeError):
@@ -132,7 +140,10 @@ def _message(answer: httpx2.Response) -> str:
 
 
 def unframed(data: bytes) -> bytes:
-    """Output of a container without a terminal. Each piece comes behind eight bytes, of which the last four are its length."""
+    """Return the payload of Docker's multiplexed output stream, which containers without a terminal produce.
+
+    Each frame starts with an eight-byte header, whose last four bytes are the frame's length.
+    """
     pieces, at = [], 0
     while at + _HEADER <= len(data):
         end = at + _HEADER + int.from_bytes(data[at + 4 : at + _HEADER], "big")

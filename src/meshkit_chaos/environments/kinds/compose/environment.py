@@ -1,7 +1,7 @@
-"""Members as containers: of a project that is deployed for a run, or of one that already runs.
+"""The environment whose members are the containers of a Compose project, deployed for a run or already running.
 
-All that is known of it lies in its state folder and in labels on the Engine, so a watchdog or ``recover`` can undo from another
-process, also after a reboot. An Engine that does not answer is a problem, never a state of the members.
+All its state is in its state directory and in labels on the Engine. The watchdog or ``recover`` can therefore roll back from
+another process, even after a reboot. An unresponsive Engine is always an error, never a state of the members.
 """
 
 from __future__ import annotations
@@ -66,7 +66,11 @@ from meshkit_chaos.slo import Check, CheckResult, CommandCheck, Duration
 
 
 class ComposeEnvironment:
-    """``folder`` is its state folder. ``project``: where the files were read already. ``shapes``: links will be shaped."""
+    """An environment whose members are the containers of a Docker Compose project.
+
+    ``folder`` is its state directory. Pass ``project`` if the Compose files were already read, and ``shapes`` if the run will
+    inject network faults.
+    """
 
     data_folder = ""
     same_boot = True
@@ -104,7 +108,7 @@ class ComposeEnvironment:
         return capabilities_of(self._description)
 
     async def deploy(self) -> tuple[MemberUp, ...]:
-        """Until every container of the project is healthy or has done its work, and every member is ready."""
+        """Start the project, and wait until every container is healthy or has completed, and every member is ready."""
         if self._settings.project:
             raise EnvironmentProblem(f"project {self._settings.project} is managed outside this tool, so it cannot be deployed")
         save_state(self._folder, self.state)
@@ -123,6 +127,7 @@ class ComposeEnvironment:
         return tuple(self._up_of(spec, found.get(name)) for name, spec in self._specs.items())
 
     def _up_of(self, spec: MemberSpec, container: Container | None) -> MemberUp:
+        """Build the record of a deployed member, with its binary, digests and metrics URL."""
         state = self._state_of(spec, container)
         return MemberUp(
             name=spec.name,
@@ -136,7 +141,7 @@ class ComposeEnvironment:
         )
 
     async def pull(self, call: LeverCall) -> None:
-        """Hand the call to the part that has this lever."""
+        """Run an action, such as kill or pause, on a member by dispatching it to the responsible component."""
         spec = self._spec(call.member)
         match call:
             case Kill():
@@ -160,11 +165,13 @@ class ComposeEnvironment:
                 await self._change_condition(call, spec)
 
     async def _stop(self, call: Stop) -> None:
+        """Drain the member if the call requests it, then stop its container gracefully."""
         if call.drain and (await self.containers.needed(call.member)).up:
             await drain(call.member, self._description.drain, self.check)
         await self._lifecycle.stop(call.member, self._description.stop_within)
 
     async def _start(self, spec: MemberSpec, *, joining: bool = False) -> None:
+        """Start or recreate a member's container, reapply the active faults, and wait until the member is ready."""
         self._running_since.pop(spec.name, None)
         refuse_changed_binary(spec, self.state)
         async with self._links.turn:
@@ -191,7 +198,10 @@ class ComposeEnvironment:
         await self._lifecycle.until_ready(name, check, within, may_end=name not in self._specs)
 
     async def _join(self, spec: MemberSpec) -> None:
-        """Forgotten before it is added: one that is listed can then be started as it is."""
+        """Add a member to the system's membership list if it is missing, and start the member.
+
+        The old container is removed before the member is added, so a listed member can always be started as it is.
+        """
         roster = await self._roster(about=spec.name)
         if not await roster.has(spec.name):
             await self._deployment.forget(spec.name)
@@ -199,10 +209,12 @@ class ComposeEnvironment:
         await self._start(spec, joining=await self.containers.find(spec.name) is None)
 
     async def _roster(self, *, about: str = "") -> Roster:
+        """Return an editor for the system's membership list that uses the running members, except ``excluding``."""
         up = [name for name, one in (await self.containers.all()).items() if name != about and one.up and not one.paused]
         return Roster.of(self._description, self._specs, up=lambda: up, secrets=self.secrets, client=self._client)
 
     async def _change_condition(self, call: Impose | Lift, spec: MemberSpec) -> None:
+        """Apply or revert a CPU limit, a memory limit or a named action on a member."""
         match call:
             case Impose(condition=CpuLimit() | MemoryLimit() as limit):
                 await self._limits.impose(spec.name, call.layer, limit)
@@ -214,7 +226,7 @@ class ComposeEnvironment:
                 raise EnvironmentProblem(f"{lever_name(call)} is not possible on {spec.name}, because it is a container")
 
     async def observe(self) -> dict[str, MemberState]:
-        """A member whose container was removed is down."""
+        """Return each member's current state, with its active faults. A member without a container is down."""
         links = await self._links.in_force()
         listed = await (await self._roster()).membership() if self._description.membership is not None else {}
         found, seen = await self.containers.all(), {}
@@ -231,6 +243,7 @@ class ComposeEnvironment:
         return seen
 
     async def observe_each(self) -> dict[str, MemberState | EnvironmentProblem]:
+        """Return each member's basic state, or the error that prevented reading it."""
         try:
             found = await self.containers.all()
         except EnvironmentProblem as error:
@@ -238,7 +251,10 @@ class ComposeEnvironment:
         return {name: self._state_of(spec, found.get(name)) for name, spec in self._specs.items()}
 
     def _state_of(self, spec: MemberSpec, container: Container | None) -> MemberState:
-        """What it runs is its image, unless its program is a binary of the environment."""
+        """Build a member's state from its container.
+
+        The binary digest is the image's digest, unless the container runs a binary that the environment mounted.
+        """
         if container is None or not container.up:
             return MemberState(up=False, paused=False)
         mounted = container.facts["Config"]["Entrypoint"] == [f"{BINARIES}/{spec.binary}"]
@@ -258,7 +274,7 @@ class ComposeEnvironment:
         await self.containers.engine.call("GET", "/_ping")
 
     async def check(self, member: str, check: Check, timeout: Duration) -> CheckResult:  # noqa: ASYNC109  # part of the check
-        """From this machine, which no link policy touches."""
+        """Run a check against a member from this machine, which no network fault affects."""
         values = self._spec(member).values
         if isinstance(check, CommandCheck):
             try:
@@ -277,6 +293,7 @@ class ComposeEnvironment:
         )
 
     async def operate(self, member: str, argv: tuple[str, ...], *, what: str, within: Duration, undoes: bool) -> Ended:
+        """Run a user-defined command for a member on this machine, with ``docker`` pointed at the environment's Engine."""
         runner = Runner.beside(self._description.path, secrets=self.secrets, may_run=self._may_run)
         values = await self._routes.for_command(argv, self._spec(member).values)
         env = variables_for(engine_of(self.state)) | {MARKER_VARIABLE: self.marker}
@@ -293,6 +310,7 @@ class ComposeEnvironment:
         return self._client
 
     async def _find_metric_server(self) -> None:
+        """Look up and store the URL at which this process can reach the external metrics server, if there is one."""
         if self._description.metrics is not None and (server := self._description.metrics.external) is not None:
             self._server = await self._routes.for_url(render(server.access.url, self.state.members[0].values))
 
@@ -300,10 +318,11 @@ class ComposeEnvironment:
         return self._server
 
     async def quiesce(self) -> tuple[str, ...]:
+        """End the commands that a runner left behind, and return a description of any that remain."""
         return await end_left_commands(self._folder)
 
     async def teardown(self) -> tuple[str, ...]:
-        """Of a project that others run, nothing is removed."""
+        """End leftover commands, remove the project unless it is managed externally, and describe what remains."""
         return (*await self.quiesce(), *(() if self._settings.project else await self._deployment.remove()))
 
     async def close(self) -> None:
@@ -318,7 +337,7 @@ class ComposeEnvironment:
 
 
 async def _first_failure(work: Iterable[Awaitable[None]]) -> None:
-    """Do all at once; the first that fails ends the others."""
+    """Run the awaitables concurrently. The first failure cancels the others and is raised."""
     tasks = [asyncio.ensure_future(one) for one in work]
     try:
         await asyncio.gather(*tasks)

@@ -1,4 +1,4 @@
-"""Kill, stop, pause, resume and start a member's container, and wait until it is ready. Each is idempotent."""
+"""Idempotent actions that kill, stop, pause, resume and start a member's container, and the wait for readiness."""
 
 from __future__ import annotations
 
@@ -18,29 +18,32 @@ _EVERY_S: Final = 0.05
 _ASK_TIMEOUT: Final = Duration(10**9)
 _COMMAND_TIMEOUT: Final = Duration(5 * 10**9)
 _CLEAN_UP_S: Final = 2.0
-"""The Engine calls a container ended only when it has taken its network down, which is not the member's time."""
+"""Added to the stop timeout, because the Engine reports an exit only after it has removed the container's network."""
 _DIES_WITHIN_S: Final = 10.0
 
 
 def timeout_of(check: Check) -> Duration:
-    """For readiness and roles. A command is mostly ``docker exec``, which takes its time."""
+    """Return the timeout for a readiness or role check. Commands get longer, because ``docker exec`` is slow."""
     return _COMMAND_TIMEOUT if isinstance(check, CommandCheck) else _ASK_TIMEOUT
 
 
 class ContainerLifecycle:
-    """Every method raises EnvironmentProblem."""
+    """Kills, stops, pauses, resumes and starts containers. Every method raises EnvironmentProblem."""
 
     def __init__(self, containers: ProjectContainers, *, ask: Ask, redactor: Redactor) -> None:
         self._containers, self._engine = containers, containers.engine
         self._ask, self._redactor = ask, redactor
 
     async def kill(self, member: str) -> None:
-        """The Engine takes this for the operator's will: no restart policy brings the container back."""
+        """Kill a member's container. The Engine treats this as a manual stop, so no restart policy applies."""
         if not await self._ended_by(member, lambda _: "SIGKILL", within_s=_DIES_WITHIN_S):
             raise EnvironmentProblem(f"{member} is still running {_DIES_WITHIN_S:g} s after it was killed")
 
     async def stop(self, member: str, within: Duration) -> None:
-        """Not by ``docker stop``, which kills in the end."""
+        """Send a member's container its stop signal, and raise if it does not exit ``within`` the limit.
+
+        This avoids ``docker stop``, which eventually kills the container.
+        """
         if not await self._ended_by(member, _stop_signal, within_s=within.seconds + _CLEAN_UP_S):
             raise EnvironmentProblem(
                 f"{member} did not exit within {within} of the stop signal",
@@ -49,13 +52,14 @@ class ContainerLifecycle:
             )
 
     async def _ended_by(self, member: str, signal: Callable[[Container], str], *, within_s: float) -> bool:
+        """Send a signal to a member's container, and return whether the container exited in time."""
         container = await self._containers.find(member)
         if container is None or container.exit_status is not None:
             return True
         try:
             async with asyncio.timeout(within_s):
                 await self._engine.call("POST", f"{container.path}/kill", allow=GONE_OR_BUSY, signal=signal(container))
-                while (now := await self._containers.find(member)) and now.up and now.identity == container.identity:  # noqa: ASYNC110  # a restart policy may be quicker than the Engine's `wait`
+                while (now := await self._containers.find(member)) and now.up and now.identity == container.identity:  # noqa: ASYNC110  # a restart policy may be faster than the Engine's `wait`
                     await asyncio.sleep(_EVERY_S)
         except TimeoutError:
             return False
@@ -74,7 +78,10 @@ class ContainerLifecycle:
             await self._engine.call("POST", f"{container.path}/start")
 
     async def reattach_sidecars(self, member: str) -> None:
-        """Containers that share a member's network stay in its old namespace, cut off from all, until they start anew."""
+        """Restart the containers that share the network of a member that was restarted.
+
+        Until they restart, they stay in the member's old network namespace and can reach nothing.
+        """
         owner = await self._containers.needed(member)
         for listed in (await self._containers.listed()).values():
             if listed.up and not listed.paused and listed.shared_network in owner.network_references:
@@ -83,7 +90,10 @@ class ContainerLifecycle:
                     await self._engine.call("POST", f"{sidecar.path}/restart", t=1)
 
     async def until_ready(self, name: str, check: Check | None, within: Duration, *, may_end: bool = False) -> None:
-        """Until the check holds; without one, until it is healthy. ``may_end``: or has done its work and ended with 0."""
+        """Wait until the check passes or, without a check, until the container is healthy.
+
+        With ``may_exit``, a container that exits with code 0 also counts as ready.
+        """
         container, last = await self._containers.needed(name), CheckResult(False, "it has not been checked yet")
         try:
             async with asyncio.timeout(within.seconds):

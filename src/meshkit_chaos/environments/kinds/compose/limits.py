@@ -1,4 +1,4 @@
-"""Limits on a container's processor and memory: set through the Engine, layer by layer, and measured while they last."""
+"""CPU and memory limits on containers: applied through the Engine in layers, and measured while active."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _MEASURE_EVERY_S: Final = 0.25
 
 
 class _Layer(Struct, frozen=True, kw_only=True):
-    """``before``: the container's own settings."""
+    """The undo record of one limit on one member. ``before`` holds the container's original settings."""
 
     member: str
     name: str
@@ -32,7 +32,10 @@ class _Layer(Struct, frozen=True, kw_only=True):
 
 
 class ContainerLimits:
-    """A limit is part of a container's settings, and outlives its restart. Every method raises EnvironmentProblem."""
+    """Applies, measures and removes CPU and memory limits. Every method raises EnvironmentProblem.
+
+    A limit is part of a container's settings, so it survives a restart.
+    """
 
     def __init__(self, containers: ProjectContainers, folder: Path) -> None:
         self._containers, self._engine = containers, containers.engine
@@ -41,6 +44,7 @@ class ContainerLimits:
         self._usage: dict[tuple[str, ConditionName], tuple[ResourceUsage, ResourceUsage]] = {}
 
     async def impose(self, member: str, layer: str, condition: CpuLimit | MemoryLimit) -> None:
+        """Apply a CPU or memory limit to a member as a named layer, and start measuring the member's usage."""
         container, lever = await self._containers.needed(member), condition_name(condition)
         if isinstance(condition, CpuLimit):
             usage, limit = None, condition.share
@@ -58,12 +62,16 @@ class ContainerLimits:
             self._meters[member] = asyncio.create_task(self._measure(member))
 
     async def lift(self, member: str, layer: str, lever: ConditionName) -> None:
+        """Remove one limit layer from a member, and apply the strictest limit that remains."""
         await self._set(member, lever, without=layer)
         self._notes.forget(layer_key(member, layer))
-        self._usage.pop((member, lever), None)  # it was measured under this layer, and proves nothing about the others
+        self._usage.pop((member, lever), None)  # usage under this layer proves nothing about the others
 
     def seen(self, member: str, container: Container) -> dict[str, Reading]:
-        """By layer. A limit that no note tells of is there under its own figure, and so part of the fingerprint."""
+        """Return the measurements of each limit on a member's container, by layer.
+
+        A limit without an undo record is listed under its value, which makes it part of the fingerprint.
+        """
         readings: dict[str, Reading] = {}
         for lever, resource in RESOURCES.items():
             first, last = self._usage.get((member, lever), (ResourceUsage(), ResourceUsage()))
@@ -76,7 +84,7 @@ class ContainerLimits:
         return readings
 
     async def renew(self, member: str) -> None:
-        """Put a member's new container under the limits of the one that it replaces."""
+        """Apply the limits of a member's previous container to its new container."""
         for lever in {layer.lever for layer in self._layers(member)}:
             await self._set(member, lever)
 
@@ -89,7 +97,7 @@ class ContainerLimits:
         return [layer for layer in self._notes.all().values() if layer.member == member]
 
     async def _set(self, member: str, lever: ConditionName, *, without: str = "") -> None:
-        """The strictest of the layers and the container's own limit."""
+        """Set a member's limit to the strictest of its own limit and its layers, ignoring the layer ``without``."""
         layers, resource = [one for one in self._layers(member) if one.lever == lever], RESOURCES[lever]
         if layers and (container := await self._containers.find(member)) is not None:
             limits = [resource.limit(layers[0].before), *(one.limit for one in layers if one.name != without)]
@@ -105,7 +113,10 @@ class ContainerLimits:
         return usage
 
     async def _measure(self, member: str) -> None:
-        """Keep the first and the last usage under a limit. In the background: older Engines answer only once a second."""
+        """Keep recording a member's first and latest resource usage while a limit is active.
+
+        This runs in the background, because older Engines respond only once per second.
+        """
         while self._layers(member):
             with contextlib.suppress(EnvironmentProblem):
                 now = await self._look(await self._containers.needed(member))

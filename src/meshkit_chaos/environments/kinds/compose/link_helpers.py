@@ -1,7 +1,7 @@
-"""Helper containers: each joins one member's network namespace with ``NET_ADMIN`` alone, and runs ``nft`` and ``tc`` there.
+"""Helper containers that run ``nft`` and ``tc`` in a member's network namespace, with only ``NET_ADMIN``.
 
-A helper stays and takes requests on its standard input, which costs milliseconds where starting a container costs hundreds.
-When its time is over, or it is stopped, it takes its rules back, and the Engine removes it.
+A helper keeps running and reads requests from stdin. That takes milliseconds, whereas starting a container takes hundreds. When
+a helper expires or is stopped, it removes its rules, and the Engine removes the helper.
 """
 
 from __future__ import annotations
@@ -26,23 +26,26 @@ _ANSWER_WITHIN_S: Final = 20
 
 
 def helper_name(member: Container) -> str:
-    """A member that is started again has a new network namespace, and needs a new helper."""
+    """Return the name of the helper container for a member.
+
+    The name changes when the member restarts, because its new network namespace needs a new helper.
+    """
     return f"meshkit-chaos-helper-{hashlib.sha256(member.identity.encode()).hexdigest()[:16]}"
 
 
 class LinkHelpers:
-    """Those of one project. Every method raises EnvironmentProblem."""
+    """The helper containers that inject network faults in one project. Every method raises EnvironmentProblem."""
 
     def __init__(self, engine: DockerEngine, project: str, image: str) -> None:
         self._engine, self._project, self._image = engine, project, image
 
     async def listed(self) -> dict[str, bool]:
-        """By name, whether each one runs."""
+        """Return whether each of the project's helper containers is running, by container name."""
         found = await self._engine.labelled("containers", f"{HELPER_LABEL}={self._project}")
         return {one["Names"][0].lstrip("/"): one["State"] == "running" for one in found if one["Names"]}
 
     async def start(self, name: str, *, network: str, lasting_s: int) -> None:
-        """``network``: as for ``docker run --network``. What is left of an earlier helper of that name is removed."""
+        """Start a helper container, replacing any earlier one of that name. ``network`` is as in ``docker run``."""
         body = {
             "Image": self._image,
             "Entrypoint": ["sh", "-c", _SCRIPT.read_text(encoding="utf-8"), "helper", str(lasting_s)],
@@ -65,7 +68,10 @@ class LinkHelpers:
         await self._engine.call("POST", f"/containers/{name}/start")
 
     async def run(self, name: str, line: str) -> str:
-        """What a line of shell prints there. Others may be asking too: the answer is found by the request's own word."""
+        """Run a shell command line in a helper container, and return its output.
+
+        Other clients may use the helper concurrently, so the response is identified by a unique request id.
+        """
         request = uuid.uuid4().hex
         answer = re.compile(f"{request} begins\n(.*){request} ends with ([0-9]+)\n", re.DOTALL)
         received = b""
@@ -80,10 +86,10 @@ class LinkHelpers:
             raise EnvironmentProblem(f"the container {name} did not respond within {_ANSWER_WITHIN_S} s") from None
         if found[2] != "0":
             lines = found[1].splitlines() or ["nothing"]
-            said = next((line for line in lines if "Error" in line), lines[-1])  # nft goes on to quote all of its input
+            said = next((line for line in lines if "Error" in line), lines[-1])  # nft goes on to quote all its input
             raise EnvironmentProblem(f"the helper container ({self._image}) reported: {said[:200]}")
         return found[1]
 
     async def remove(self, *, but: Collection[str] = ()) -> None:
-        """At once: rules that they still have stay."""
+        """Remove all helper containers except ``keep`` immediately. Rules that they installed stay in place."""
         await asyncio.gather(*(self._engine.remove_container(name) for name in await self.listed() if name not in but))

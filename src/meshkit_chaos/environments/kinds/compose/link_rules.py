@@ -1,9 +1,9 @@
-"""Link policies as nftables tables and queues in each member's network namespace, and what those count. Pure.
+"""Translation of link policies to nftables tables and tc queues, and parsing of their packet counters.
 
-Packets are dropped where they arrive: a sender whose own kernel drops them is told so, as no real network would. They are
-queued (delay, rate …) where they leave. Every rule applies to a set of addresses that the kernel empties at the layer's
-deadline, so a fault ends even where its helper was killed. Nothing that people wrote gets into a rule: only numbers, addresses
-and digests do.
+Packets are dropped at the receiver, because a sender is notified when its own kernel drops a packet, unlike on a real network.
+Packets are queued (for delay, rate limits and so on) at the sender. Every rule applies to an address set that the kernel
+empties at the layer's deadline, so a fault ends even if its helper was killed. Rules contain only numbers, addresses and
+digests, never user-written text.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from meshkit_chaos.network.netem_plan import Netem, settings
 _PREFIX: Final = "meshkit_chaos_"
 _HANDLE: Final = "c4a0"
 _RESOLVER: Final = "127.0.0.11"
-"""Docker's name server, inside each container's own namespace."""
+"""The address of Docker's DNS server inside each container's network namespace."""
 _FAMILIES: Final = {4: "ip", 6: "ip6"}
 _MILLION: Final = 10**6
 _BURSTS: Final = 100
@@ -37,17 +37,19 @@ _LEAVING: Final = "postrouting"
 
 
 class LinkLayer(Struct, frozen=True):
-    """A lever call, and when it ends by itself, in nanoseconds of the wall clock."""
+    """One active network fault: its ``Shape`` call, and its expiry time in wall-clock nanoseconds."""
 
     call: Shape
     until: int
 
     @property
     def key(self) -> str:
+        """The short hash that identifies this layer in table names and undo records."""
         return layer_key(self.call.member, self.call.layer)
 
 
 def layer_key(member: str, layer: str) -> str:
+    """Return a short hash that identifies a fault layer on a member, for use in file and table names."""
     return _digest((member, layer))
 
 
@@ -57,7 +59,7 @@ def _digest(value: object) -> str:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LinkEnd:
-    """A member as others reach it."""
+    """The IP addresses and named ports at which other members reach a member."""
 
     addresses: tuple[str, ...]
     ports: Mapping[str, int]
@@ -65,7 +67,10 @@ class LinkEnd:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NftTable:
-    """One layer's part of one link. ``rules`` are for packets whose ``side`` (saddr, daddr) is among the addresses."""
+    """The nftables table that implements one layer on one link.
+
+    ``rules`` apply to packets whose ``side`` (``saddr`` or ``daddr``) is one of ``addresses``.
+    """
 
     layer: LinkLayer
     hook: str
@@ -76,11 +81,11 @@ class NftTable:
 
     @property
     def name(self) -> str:
-        """Tells all that is in it: a table that is there under this name need not be touched, and goes on counting."""
+        """The table's name, derived from its content, so that an unchanged table can stay and keep its counters."""
         return f"{_PREFIX}{self.layer.key}_{_digest((self.layer, self.hook, self.addresses, self.rules))}"
 
     def text(self, now: int) -> str:
-        """For ``nft``, on one line."""
+        """Return the table's definition as one line of ``nft`` input, with timeouts counted from ``now``."""
         seconds, ms = divmod(max(1, (self.layer.until - now) // _MILLION), 1000)
         sets, rules = "", ""
         for version, family in _FAMILIES.items():
@@ -94,7 +99,7 @@ class NftTable:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class WantedRules:
-    """All that one member's namespace should have. ``queues``: by the number of their class."""
+    """The tables and queues that one member's network namespace should have. ``queues`` is keyed by tc class number."""
 
     tables: tuple[NftTable, ...]
     queues: Mapping[int, Netem]
@@ -102,34 +107,41 @@ class WantedRules:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FoundRules:
-    """All of ours that it has. ``tables``: their counters; ``queues``: how often each held a packet back, or dropped one."""
+    """This tool's tables and queues that currently exist in one member's network namespace.
+
+    ``tables`` holds each table's counters. ``queues`` holds how many packets each queue delayed and dropped.
+    """
 
     tables: Mapping[str, Mapping[str, int]] = field(default_factory=dict)
     queues: Mapping[int, tuple[int, int]] = field(default_factory=dict)
     has_root: bool = False
 
     def has(self, table: NftTable) -> bool:
+        """Return whether the table is installed, together with its queue if it needs one."""
         return table.name in self.tables and (not table.queue or table.queue in self.queues)
 
 
 def key_of_table(name: str) -> str:
-    """Of the layer that it belongs to."""
+    """Return the key of the layer that the named nftables table belongs to."""
     return name.removeprefix(_PREFIX).partition("_")[0]
 
 
 def queueing(*policies: LinkPolicy) -> Netem | None:
-    """What a queue must do for these policies together; None where dropping is all."""
+    """Return the queue settings that implement these policies together, or None if they only drop packets."""
     combined = structs.replace(settings([structs.replace(one, only="all", port="") for one in policies])["all"], loss=0.0)
     return combined if combined != Netem() else None
 
 
 def needs_netem(queue: Netem) -> bool:
-    """A rate alone is htb's work."""
+    """Return whether a queue needs netem. A plain rate limit needs only htb."""
     return queue != Netem(rate=queue.rate)
 
 
 def wanted_rules(member: str, layers: Sequence[LinkLayer], ends: Mapping[str, LinkEnd]) -> WantedRules:
-    """``ends``: the members that are up."""
+    """Return the tables and queues that a member's network namespace needs for these fault layers.
+
+    ``endpoints`` contains the members that are up.
+    """
     tables = [table for layer in layers for table in _dropping(member, layer, ends)]
     queues: dict[int, Netem] = {}
     queued = [layer for layer in layers if layer.call.member == member and queueing(layer.call.policy)]
@@ -137,7 +149,7 @@ def wanted_rules(member: str, layers: Sequence[LinkLayer], ends: Mapping[str, Li
         own = [layer for layer in queued if receiver in layer.call.towards]
         if not own or (queue := queueing(*(layer.call.policy for layer in own))) is None:
             continue
-        # Each link has a rate to itself. Other queues are shared: newer kernels allow only one that duplicates.
+        # Each link has its own rate limit. Other queues are shared, because newer kernels allow only one that duplicates.
         number = 1 + int(_digest((queue, receiver if queue.rate else "")), 16) % 0x7FFF
         while number in queues and (queue.rate or queues[number] != queue):
             number += 1
@@ -152,6 +164,7 @@ def wanted_rules(member: str, layers: Sequence[LinkLayer], ends: Mapping[str, Li
 
 
 def _dropping(member: str, layer: LinkLayer, ends: Mapping[str, LinkEnd]) -> Iterator[NftTable]:
+    """Yield the nftables tables that drop a layer's packets as they arrive at a member."""
     call, policy = layer.call, layer.call.policy
     share = _MILLION if policy.cut else round(policy.loss.value * _MILLION)
     if not share or call.member not in ends:
@@ -166,11 +179,15 @@ def _dropping(member: str, layer: LinkLayer, ends: Mapping[str, LinkEnd]) -> Ite
 
 
 def _bursts(policy: LinkPolicy) -> str:
-    """A rule has no memory for Gilbert's model, but it can count: the seed draws which packets of a long cycle are lost."""
-    draw, loss = random.Random(policy.seed), policy.loss.value  # noqa: S311  # no secret
+    """Return an nftables match expression that selects packets to lose in bursts.
+
+    A rule cannot hold the state of the Gilbert model, but it can count. The seed therefore chooses which packets of a long
+    cycle are lost.
+    """
+    draw, loss = random.Random(policy.seed), policy.loss.value  # noqa: S311  # not used for security
 
     def lengths(mean: float) -> list[int]:
-        """Evenly from a geometric distribution, so that few of them have its mean already."""
+        """Return shuffled quantiles of a geometric distribution, so that even a few values have the given mean."""
         stay = math.log(max(1 - 1 / mean, 1e-9))
         return draw.sample([math.ceil(math.log((rank + 0.5) / _BURSTS) / stay) for rank in range(_BURSTS)], _BURSTS)
 
@@ -182,7 +199,7 @@ def _bursts(policy: LinkPolicy) -> str:
 
 
 def _packets(call: Shape, receiver: str, ends: Mapping[str, LinkEnd]) -> list[str]:
-    """Which packets of a link a policy is for, one condition a rule."""
+    """Return the nftables match expressions, one per rule, for the packets of a link that a policy affects."""
     policy = call.policy
     match policy.only:
         case "all":
@@ -198,7 +215,10 @@ def _packets(call: Shape, receiver: str, ends: Mapping[str, LinkEnd]) -> list[st
 
 
 def changes(found: FoundRules, wanted: WantedRules, now: int) -> list[str]:
-    """The helper's commands that lead from one to the other. All tables change in one transaction."""
+    """Return the helper's shell commands that turn the installed rules into the desired rules.
+
+    All tables change in one transaction.
+    """
     commands = []
     if found.queues.keys() != wanted.queues.keys() or found.has_root != bool(wanted.queues):
         commands.append("remove_queues")
@@ -213,8 +233,9 @@ def changes(found: FoundRules, wanted: WantedRules, now: int) -> list[str]:
 
 
 def _queue(number: int, queue: Netem) -> Iterator[str]:
+    """Yield the ``tc`` commands that create one traffic class and its queue."""
     rate, name = queue.rate or _UNLIMITED, f"{_HANDLE}:{number:x}"
-    burst = max(1600, rate // 8 // 250)  # a packet, or what passes in one tick of the kernel
+    burst = max(1600, rate // 8 // 250)  # one packet, or the traffic of one kernel tick
     htb = f"htb rate {rate}bit burst {burst} cburst {burst} quantum 1514"
     yield f"tc class add dev $device parent {_HANDLE}: classid {name} {htb}"
     shares = {"duplicate": queue.duplicate, "reorder": queue.reorder, "corrupt": queue.corrupt}
@@ -224,13 +245,13 @@ def _queue(number: int, queue: Netem) -> Iterator[str]:
 
 
 def found_rules(shown: str) -> FoundRules:
-    """Read what the helper's ``show`` prints: a line of JSON by ``nft``, then the words of ``tc``."""
+    """Parse the output of the helper's ``show`` command: a line of JSON from ``nft``, then text from ``tc``."""
     tables: dict[str, dict[str, int]] = {}
     for entry in json.JSONDecoder().raw_decode(shown, shown.index('{"nftables"'))[0]["nftables"]:
         if (counter := entry.get("counter")) and re.fullmatch(f"{_PREFIX}[0-9a-f_]+", counter["table"]):
             tables.setdefault(counter["table"], {})[counter["name"]] = counter["packets"]
     queues: dict[int, tuple[int, int]] = {}
     for number, dropped, held in re.findall(rf"class htb {_HANDLE}:(\w+) .*\n.*dropped (\d+), overlimits (\d+)", shown):
-        before = queues.get(int(number, 16), (0, 0))  # on another device
+        before = queues.get(int(number, 16), (0, 0))  # from another device
         queues[int(number, 16)] = (before[0] + int(held), before[1] + int(dropped))
     return FoundRules(tables=tables, queues=queues, has_root=f"qdisc htb {_HANDLE}:" in shown)

@@ -1,7 +1,7 @@
-"""Shape the links between containers: write a layer down, then make each member's namespace agree with all that is written.
+"""Network faults between containers: each layer is recorded first, then applied to the members' namespaces.
 
-What is in force is read back from the kernel. A layer of which something is missing, or of which something is left, is reported
-as "LAYER (in part)": that is neither a fault that bit nor a clean rollback.
+The active layers are read back from the kernel. A layer that is only partly installed or partly removed is reported as "LAYER
+(in part)", which counts neither as a fault that took effect nor as a clean rollback.
 """
 
 from __future__ import annotations
@@ -36,12 +36,15 @@ T = TypeVar("T")
 
 
 def not_its_own(member: str, network: str) -> str:
-    """Why the links of a member with this ``network_mode`` are left alone."""
+    """Return the message that explains why a member with this ``network_mode`` cannot have network faults."""
     return f"network faults are not possible on {member}, because it shares its network (network_mode: {network})"
 
 
 class ContainerLinks:
-    """``ports``: of every member, by name. Every method raises EnvironmentProblem."""
+    """Applies, observes and removes network faults between containers. Every method raises EnvironmentProblem.
+
+    ``ports`` holds each member's named ports.
+    """
 
     def __init__(
         self, containers: ProjectContainers, ports: Mapping[str, Mapping[str, int]], *, folder: Path, image: str
@@ -55,13 +58,14 @@ class ContainerLinks:
         """Held while rules and notes may disagree, so that nobody looks then."""
 
     async def stand_by(self) -> None:
-        """Start all helpers now and keep them, so that a fault comes and goes within milliseconds."""
+        """Start all helper containers and keep them running, so that faults start and end within milliseconds."""
         self._keeps_helpers = True
         async with self.turn:
             up = await self._up()
             await self._look(up, surely=up)
 
     async def shape(self, call: Shape) -> None:
+        """Record a network fault on the links from one member, then install its rules."""
         if why := beyond_containers(call.policy):
             raise EnvironmentProblem(why)
         for name, container in (await self._containers.all()).items():
@@ -76,6 +80,7 @@ class ContainerLinks:
             await self._apply()
 
     async def unshape(self, call: Unshape) -> None:
+        """Remove one network fault layer from a member's links, then delete its undo record."""
         key = layer_key(call.member, call.layer)
         async with self.turn:
             await self._apply(without=key)
@@ -84,12 +89,15 @@ class ContainerLinks:
             self._notes.forget(key)
 
     async def renew(self) -> None:
-        """After a start, by whoever holds the ``turn``: the member has an empty namespace, and may have another address."""
+        """Reinstall the active rules after a member has started. The caller must hold the ``turn`` lock.
+
+        A restarted member has an empty network namespace, and may have a new address.
+        """
         if self._notes.all():
             await self._apply()
 
     async def in_force(self) -> dict[str, dict[str, PacketCounts]]:
-        """By sender and layer."""
+        """Return the packet counts of the network faults that are installed in the kernel, by sender and layer."""
         async with self.turn:
             noted = self._notes.all()
             if not noted and not await self._helpers.listed():
@@ -111,6 +119,7 @@ class ContainerLinks:
         return seen
 
     async def _apply(self, *, without: str = "") -> None:
+        """Make the rules in each member's namespace match the recorded layers, leaving out the layer ``without``."""
         noted, up = self._notes.all(), await self._up()
         found = await self._look(up, surely=_involved(noted.values()))
         layers = self._lasting(layer for key, layer in noted.items() if key != without)
@@ -120,7 +129,7 @@ class ContainerLinks:
         await self._each(up, {name: self._helpers.run(helper_name(up[name]), " && ".join(lines[name])) for name in lines})
 
     async def _look(self, up: Mapping[str, Container], *, surely: Collection[str]) -> dict[str, FoundRules]:
-        """Into the namespaces that have a helper, and ``surely`` into these."""
+        """Read the installed rules of the members that have a helper, first starting one for each ``required`` member."""
         running = await self._helpers.listed()
         lasting_s = self._seconds_left(self._lasting(self._notes.all().values()))
 
@@ -134,7 +143,10 @@ class ContainerLinks:
         )
 
     async def _each(self, up: Mapping[str, Container], work: Mapping[str, Awaitable[T]]) -> dict[str, T]:
-        """All at once, and each to its end. A member that has died meanwhile has taken its rules with it, and is left out."""
+        """Await one operation per member concurrently, each to completion, and return the results by member.
+
+        A member that died in the meantime has lost its rules, so its error is ignored and it is left out.
+        """
         done = {}
         for name, result in zip(work, await asyncio.gather(*work.values(), return_exceptions=True), strict=True):
             if not isinstance(result, BaseException):
@@ -144,7 +156,10 @@ class ContainerLinks:
         return done
 
     async def _up(self) -> dict[str, Container]:
-        """Never one that shares a namespace: rules there would hit the host, or another container."""
+        """Return the containers of the running members that have their own network namespace.
+
+        Rules in a shared namespace would affect the host or another container.
+        """
         found = await self._containers.all()
         return {name: one for name, one in found.items() if name in self._ports and one.up and not one.shared_network}
 
@@ -155,7 +170,7 @@ class ContainerLinks:
         return [layer for layer in layers if layer.until > self._clock.wall_ns()]
 
     def _seconds_left(self, layers: Sequence[LinkLayer]) -> int:
-        """Until helpers end by themselves."""
+        """Return the seconds after which helpers exit by themselves: just after the last layer expires."""
         return max((2 + (layer.until - self._clock.wall_ns()) // 10**9 for layer in layers), default=_IDLE_S)
 
 
@@ -164,7 +179,10 @@ def _involved(layers: Iterable[LinkLayer]) -> set[str]:
 
 
 def _counts(layer: LinkLayer, parts: Sequence[tuple[FoundRules, NftTable]], found: Iterable[FoundRules]) -> PacketCounts:
-    """Netem does not count what it delays, duplicates or corrupts; htb counts what had to wait."""
+    """Sum the packet counters of a layer's tables and queues.
+
+    Only htb counts delayed packets. netem does not count the packets that it delays, duplicates or corrupts.
+    """
     counters = [one for rules in found for table, one in rules.tables.items() if key_of_table(table) == layer.key]
     queues = {table.queue: rules.queues[table.queue] for rules, table in parts if table.queue in rules.queues}.values()
     return PacketCounts(

@@ -1,4 +1,4 @@
-"""Bring each container's output, events and ``inspect`` into the record: bounded, and without secrets."""
+"""Collection of each container's output, events and ``inspect`` data for the record, size-limited and redacted."""
 
 from __future__ import annotations
 
@@ -24,12 +24,13 @@ _EVENTS: Final = ("create", "start", "kill", "die", "oom", "stop", "restart", "p
 
 
 async def _output(engine: DockerEngine, container: Container, lines: int) -> bytes:
+    """Return the last ``lines`` lines of a container's stdout and stderr."""
     answer = await engine.call("GET", f"{container.path}/logs", stdout=1, stderr=1, tail=lines)
     return answer.content if container.facts["Config"].get("Tty") else unframed(answer.content)
 
 
 async def last_words(engine: DockerEngine, container: Container, redactor: Redactor) -> str:
-    """For the hint of an error; empty where they cannot be read."""
+    """Return the redacted end of a container's log for an error hint, or "" if it cannot be read."""
     try:
         return output_tail(redactor.data(await _output(engine, container, 20)))
     except EnvironmentProblem:
@@ -37,7 +38,10 @@ async def last_words(engine: DockerEngine, container: Container, redactor: Redac
 
 
 async def collect_from(containers: ProjectContainers, into: Path, redactor: Redactor) -> list[LogCollected | ProblemNoted]:
-    """Write them to ``into/NAME/``. What cannot be had soon is said, not raised: a teardown is waiting."""
+    """Write each container's log, events and ``inspect`` data to ``into/NAME/``, and return journal events.
+
+    Failures and timeouts are reported in the result, not raised, because a teardown is waiting.
+    """
     engine = containers.engine
     facts: list[LogCollected | ProblemNoted] = []
 
@@ -49,7 +53,8 @@ async def collect_from(containers: ProjectContainers, into: Path, redactor: Reda
         facts.append(LogCollected(member=name, path=f"{LOGS}/{name}/{file}", bytes=len(kept), truncated=cut))
 
     async def collect(name: str, container: Container, now: str) -> None:
-        if container.exit_status and name not in containers.members:  # nobody else watches it
+        """Save one container's ``inspect`` data, its Docker events up to ``now``, and its log."""
+        if container.exit_status and name not in containers.members:  # nothing else monitors it
             facts.append(ProblemNoted(where=f"service {name}", message=f"it exited with code {container.exit_status}"))
         filters = json.dumps({"container": [container.id], "event": _EVENTS})
         try:
@@ -70,12 +75,15 @@ async def collect_from(containers: ProjectContainers, into: Path, redactor: Reda
 
 
 async def _time_of(engine: DockerEngine) -> str:
-    """Its own, as it would wait for the events of a time that is still to come."""
+    """Return the Engine's own clock as a Unix timestamp, because a query for events up to a future time would block."""
     return f"{datetime.fromisoformat((await engine.get('/info'))['SystemTime']).timestamp():.6f}"
 
 
 def _inspected(container: Container) -> bytes:
-    """Without the values of variables and without arguments: compose files hold passwords there that no document names."""
+    """Return a container's ``inspect`` data as JSON, without arguments or the values of environment variables.
+
+    Compose files keep passwords there, which the environment file does not declare as secrets.
+    """
     config = {key: value for key, value in container.facts["Config"].items() if key not in {"Cmd", "Entrypoint", "Healthcheck"}}
     config["Env"] = [entry.partition("=")[0] for entry in config["Env"] or ()]
     facts = {key: value for key, value in container.facts.items() if key != "Args"}

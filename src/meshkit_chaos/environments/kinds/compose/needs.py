@@ -1,4 +1,4 @@
-"""What shaping links needs of an Engine: the helper's image, and a kernel with nftables, htb and netem."""
+"""What network faults require of the Docker Engine: the helper image, and a kernel with nftables, htb and netem."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _TRIALS: Final = {
 QUEUES_OF: Final = {"bandwidth": ("htb",)} | dict.fromkeys(
     ("latency", "duplication", "reordering", "corruption"), ("htb", "netem")
 )
-"""What faults need besides nftables."""
+"""The queueing disciplines that each fault needs in addition to nftables."""
 _CONFINED: Final = (
     "--network=none",
     "--cap-drop=ALL",
@@ -34,19 +34,23 @@ _CONFINED: Final = (
 
 
 def link_faults(plan: Plan) -> list[str]:
+    """Return the names of the network faults that the plan injects."""
     faults = dict.fromkeys(node.step.fault for node in plan.nodes if isinstance(node, InjectNode))
     return [fault for fault in faults if "shape" in CATALOGUE[fault].pulls]
 
 
 def impossible_faults(plan: Plan, missing: Mapping[str, str]) -> Iterator[str]:
-    """Each with the reason. ``missing``: as ``missing_in_kernel`` gives it."""
+    """Yield a reason for each network fault of the plan that needs a ``missing`` kernel feature.
+
+    ``missing`` is the result of ``find_missing_kernel_features``.
+    """
     for fault in link_faults(plan):
         if part := next((part for part in ("nftables", *QUEUES_OF.get(fault, ())) if part in missing), None):
             yield f"the fault {fault} needs {part} in the kernel of the Docker Engine, and {missing[part]}"
 
 
 async def fetch_helper(engine: DockerEngine, image: str, say: Callable[[str], None]) -> None:
-    """Build the default image, or pull another one, unless it is there. Raises EnvironmentProblem."""
+    """Build the default helper image or pull a custom one, unless the Engine has it. Raises EnvironmentProblem."""
     if await engine.get(f"/images/{image}/json") is not None:
         return
     doing, words = (
@@ -62,9 +66,10 @@ async def fetch_helper(engine: DockerEngine, image: str, say: Callable[[str], No
 
 
 async def missing_in_kernel(engine: DockerEngine, image: str) -> dict[str, str]:
-    """What fails in a helper without any network, and its words. Raises EnvironmentProblem.
+    """Test nftables, htb and netem in an isolated helper container, and return the error of each that fails.
 
-    By ``docker run``, which goes on if we are killed: the Engine never removes a container that was made and not started.
+    This uses ``docker run``, which continues if this process is killed: the Engine never removes a container that was created
+    but not started. Raises EnvironmentProblem.
     """
     script = "; ".join(f"said=$({line} 2>&1) || echo {part} $said" for part, line in _TRIALS.items())
     argv = ("docker", "run", "--rm", *_CONFINED, "--user=0", "--entrypoint=sh", "--", image, "-fc", script)

@@ -1,4 +1,7 @@
-"""Where a run's project would meet containers that already run, such as the team's own of the same compose file."""
+"""Detection of host name and data conflicts between a run's project and containers that are already running.
+
+A typical case is the team's own project from the same Compose file.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +22,11 @@ async def running_containers(engine: DockerEngine) -> list[Container]:
 
 
 def refuse_taken_names(model: Model, neighbours: Sequence[Container]) -> None:
-    """Docker would answer with either container: the run's would get the other's clients, and the other hide the faults."""
+    """Raise EnvironmentProblem if a running container already uses a service's host name in an external network.
+
+    Docker would resolve the name to either container. The run's container would then get the other's clients, and the other
+    container would hide the faults.
+    """
     external = external_names(model, "networks")
     for name, service in model["services"].items():
         for key in sorted(external.keys() & service.get("networks", {})):
@@ -35,7 +42,10 @@ def refuse_taken_names(model: Model, neighbours: Sequence[Container]) -> None:
 
 
 def shared_data(model: Model, neighbours: Sequence[Container]) -> Iterator[str]:
-    """In words, the folders and volumes that both may write to. No refusal: often they hold only settings or source code."""
+    """Yield a warning for each directory or volume that a service can write to and a running container uses.
+
+    These are not errors, because such mounts often hold only settings or source code.
+    """
     users = {mount.get("Name") or mount["Source"]: one.name for one in neighbours for mount in one.facts["Mounts"] or ()}
     external = external_names(model, "volumes")
     for name, service in model["services"].items():

@@ -1,4 +1,4 @@
-"""What is about to be done to containers, written down first so that another process can undo it. One file a note."""
+"""Undo records for changes to containers, written before each change so that another process can revert it."""
 
 from __future__ import annotations
 
@@ -15,18 +15,23 @@ T = TypeVar("T")
 
 
 class UndoNotes(Generic[T]):
-    """Forgetting one needs no space on the disk. Reading and writing raise EnvironmentProblem."""
+    """A directory of undo records, one JSON file each. Reading and writing raise EnvironmentProblem.
+
+    Deleting a record needs no free disk space.
+    """
 
     def __init__(self, folder: Path, of: type[T]) -> None:
         self._folder, self._type = folder, of
 
     def all(self) -> dict[str, T]:
+        """Return all stored undo records, by key."""
         try:
             return {path.stem: decode(path.read_bytes(), self._type) for path in sorted(self._folder.glob("*.json"))}
         except (OSError, msgspec.MsgspecError) as error:
             raise EnvironmentProblem(f"the rollback information in {self._folder} cannot be read: {error}") from error
 
     def write(self, key: str, note: T) -> None:
+        """Save an undo record durably under a key."""
         try:
             make_folders(self._folder, mode=0o700)
             write_durably(self._folder / f"{key}.json", encode(note))

@@ -1,4 +1,4 @@
-"""The user's own ``docker`` and Compose: find them, and ask which Engine they mean."""
+"""Discovery of the user's ``docker`` and Compose programs, and of the Engine that they use."""
 
 from __future__ import annotations
 
@@ -17,7 +17,10 @@ _INSTALL: Final = "see https://docs.docker.com/compose/install/"
 
 
 async def current_engine() -> dict[str, str]:
-    """Variables that name the Engine which ``docker`` would use now, and go on naming it after ``docker context use``."""
+    """Return environment variables that select the Engine which ``docker`` currently uses.
+
+    The variables keep selecting that Engine after a later ``docker context use``.
+    """
     chosen = {name: os.environ[name] for name in _ENGINE_VARIABLES if os.environ.get(name)}
     if "DOCKER_HOST" in chosen:
         return {name: text for name, text in chosen.items() if name != "DOCKER_CONTEXT"}
@@ -26,11 +29,12 @@ async def current_engine() -> dict[str, str]:
 
 
 async def address_of(engine: Mapping[str, str]) -> str:
-    """Where the Engine listens, written as in ``DOCKER_HOST``."""
+    """Return the address that the Engine listens on, in the format of ``DOCKER_HOST``."""
     return engine.get("DOCKER_HOST") or (await _context(engine))[1]
 
 
 async def _context(engine: Mapping[str, str]) -> tuple[str, str]:
+    """Return the name and the Engine address of the selected Docker context."""
     said = await output_of(("docker", "context", "inspect"), what="`docker context inspect`", env=variables_for(engine))
     try:
         context = json.loads(said)[0]
@@ -40,12 +44,15 @@ async def _context(engine: Mapping[str, str]) -> tuple[str, str]:
 
 
 def variables_for(engine: Mapping[str, str]) -> dict[str, str]:
-    """This process's environment, aimed at that Engine and no other."""
+    """Return this process's environment variables, changed so that ``docker`` uses exactly this Engine."""
     return {name: text for name, text in os.environ.items() if name not in _ENGINE_VARIABLES} | dict(engine)
 
 
 async def find_compose(env: Mapping[str, str]) -> tuple[str, ...]:
-    """The plugin, or else the standalone program. Raises EnvironmentProblem for none, and for version 1."""
+    """Return the command that runs Compose: the Docker plugin, or else the standalone program.
+
+    Raises EnvironmentProblem if Compose is missing or older than version 2.
+    """
     for words in (("docker", "compose"), ("docker-compose",)):
         if shutil.which(words[0], path=env.get("PATH")) is None:
             continue
@@ -53,7 +60,7 @@ async def find_compose(env: Mapping[str, str]) -> tuple[str, ...]:
             version = (await output_of((*words, "version", "--short"), what="Compose", env=env)).decode().strip()
         except EnvironmentProblem:
             continue
-        if re.match(r"v?[01]\.", version):  # some distributions' builds of later ones call themselves "dev"
+        if re.match(r"v?[01]\.", version):  # some distributions' newer builds report "dev"
             said = f"{' '.join(words)} is version {version}, which cannot print a project as JSON; expected version 2 or later"
             raise EnvironmentProblem(said, hint=_INSTALL)
         return words

@@ -1,6 +1,6 @@
-"""Deploy the user's compose files with the user's Compose, under a project of one run.
+"""Runs the user's Compose program on the user's Compose files, under a project name that is unique to one run.
 
-The project is handed to Compose on standard input: it holds the values of variables, which belong on no disk.
+The project is passed to Compose on stdin, because it contains the values of variables, which must not be written to disk.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ IMAGE_WITHIN_S: Final = 1800
 
 
 class ComposeProject:
-    """The files are read once. Every method raises EnvironmentProblem."""
+    """Runs Compose commands for one project, whose files are read once. Every method raises EnvironmentProblem."""
 
     def __init__(self, state: EnvironmentState) -> None:
         self._settings = settings_of(state.description)
@@ -44,7 +44,7 @@ class ComposeProject:
         self._model: Model = {}
 
     async def model(self) -> Model:
-        """The user's files as one, with ``extends``, ``include``, profiles and variables resolved by Compose itself."""
+        """Return the user's Compose files merged by Compose, with ``extends``, ``include``, profiles and variables resolved."""
         if not self._model:
             settings = self._settings
             options = (
@@ -56,7 +56,7 @@ class ComposeProject:
         return self._model
 
     async def fetch_images(self, engine: DockerEngine, say: Callable[[str], None]) -> None:
-        """Build what has a recipe, and pull what the Engine lacks."""
+        """Build the images of services with a ``build`` section, and pull the images that the Engine lacks."""
         model = with_named_images(await self.model())
         built = {service["image"] for service in model["services"].values() if "build" in service}
         if built:
@@ -71,20 +71,24 @@ class ComposeProject:
                 await self._run_on(model, "pull", "--quiet", name, within_s=IMAGE_WITHIN_S)
 
     async def up(self, members: Mapping[str, ServiceChanges], *, only: str = "") -> None:
-        """Start all services in the order of their ``depends_on``, or ``only`` one member."""
+        """Start all services in ``depends_on`` order, or ``only`` one member."""
         model = await self.model()
         which = ("--no-deps", own_service(only, services_of(model, members)[only])) if only else ()
         own = isolated(model, project_name(self._marker), members)
         await self._run_on(own, "up", "--detach", "--no-recreate", *which, within_s=self._settings.within.seconds)
 
     async def _run_on(self, model: Model, *command: str, within_s: float) -> None:
+        """Run a Compose command with the project model on stdin."""
         options = ("--file=-", f"--project-directory={(self._folder / self._settings.files[0]).parent}")
         await self._run(options, command, given=json.dumps(model, ensure_ascii=False).encode(), within_s=within_s)
 
     async def _run(
         self, options: tuple[str, ...], command: tuple[str, ...], *, given: bytes = b"", within_s: float = 30
     ) -> bytes:
-        """Compose bears the marker, so that it can be ended where it has outlived its runner."""
+        """Run a Compose command and return its output.
+
+        The process carries the environment's marker, so that it can be killed if it outlives its runner.
+        """
         own = {name: self._secrets.reveal(render(text, self._values)) for name, text in self._settings.variables.items()}
         env = variables_for(self._engine) | own | self._engine | {MARKER_VARIABLE: self._marker}
         self._program = self._program or await find_compose(env)

@@ -1,8 +1,8 @@
-"""The user's project, as ``compose config`` prints it, turned into one that belongs to a single run. Pure.
+"""Rewrites the user's project, as ``compose config`` prints it, into a project that is private to one run.
 
-Whatever two runs would fight over is taken out: names of containers, networks and volumes, and port numbers on the host.
-Each replica that is a member becomes a service, so that it has a name in the network and can have settings of its own.
-Refuses members for which there is no service.
+Everything that two runs could conflict over is removed: the names of containers, networks and volumes, and host port numbers.
+Each replica that is a member becomes a service, so that it has a host name and can have its own settings. Members without a
+service are rejected.
 """
 
 from __future__ import annotations
@@ -18,13 +18,16 @@ from meshkit_chaos.environments.kinds.compose.containers import member_name
 from meshkit_chaos.errors import EnvironmentProblem
 
 BINARIES: Final = "/meshkit-chaos"
-"""Where a binary of the environment is mounted, under its name."""
+"""The directory in a container where the environment's binaries are mounted, each under its name."""
 Model = dict[str, Any]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ServiceChanges:
-    """What the document says of a member beyond its service. ``binary``: which one its program is, if any."""
+    """The settings that the environment file adds to a member's Compose service.
+
+    ``binary`` names the environment's binary that the member runs, if any.
+    """
 
     argv: tuple[str, ...] = ()
     binary: str = ""
@@ -33,7 +36,7 @@ class ServiceChanges:
 
 
 def services_of(model: Model, members: Collection[str]) -> dict[str, str]:
-    """Member → the user's service that it is, or is a replica of."""
+    """Return the user's Compose service for each member. Raises EnvironmentProblem if none matches."""
     known = {member_name(service): service for service in model.get("services") or {}}
     found = {}
     for member in members:
@@ -54,7 +57,10 @@ def services_of(model: Model, members: Collection[str]) -> dict[str, str]:
 
 
 def external_names(model: Model, section: str) -> dict[str, str]:
-    """The ``networks`` or ``volumes`` that are not the project's own: what the files call each, and what the Engine does."""
+    """Return the Engine's name for each external network or volume, by its key in the Compose files.
+
+    ``section`` is ``networks`` or ``volumes``.
+    """
     return {key: one["name"] for key, one in (model.get(section) or {}).items() if one.get("external")}
 
 
@@ -63,15 +69,21 @@ def _replicas(service: Model) -> int:
 
 
 def own_service(member: str, service: str) -> str:
-    """A member's service in the run's project. The first replica keeps the name, for whatever refers to it."""
+    """Return the name of a member's service in the run's project.
+
+    The first replica keeps the original name, so that references to the service still work.
+    """
     return service if member in {member_name(service), f"{member_name(service)}-1"} else member
 
 
 def with_named_images(model: Model) -> Model:
-    """Compose names what it builds after the project, which would leave an image behind for every run."""
+    """Return a copy of the model in which every built image has a name that is the same for all runs.
+
+    Compose would name the images after the project, and so leave an image behind for every run.
+    """
     model = copy.deepcopy(model)
     for name, service in model["services"].items():
-        service.pop("profiles", None)  # only those that were asked for are left
+        service.pop("profiles", None)  # only enabled services are left
         if "build" in service and "image" not in service:
             recipe = hashlib.sha256(json.dumps(service["build"], sort_keys=True).encode()).hexdigest()[:12]
             service["image"] = f"meshkit-chaos-{member_name(name)}:{recipe}"
@@ -79,7 +91,10 @@ def with_named_images(model: Model) -> Model:
 
 
 def isolated(model: Model, project: str, members: Mapping[str, ServiceChanges]) -> Model:
-    """The project to deploy. Its images must be there: nothing is built or pulled while a run's time goes by."""
+    """Return the model to deploy for one run, with private names and ports and one service per member.
+
+    The images must already exist, because nothing is built or pulled during a run.
+    """
     model = with_named_images(model) | {"name": project}
     for section in ("networks", "volumes"):
         for name, found in (model.get(section) or {}).items():
@@ -107,7 +122,10 @@ def isolated(model: Model, project: str, members: Mapping[str, ServiceChanges]) 
 
 
 def _refer_to_services(service: Model, named: Mapping[str, str]) -> None:
-    """``container:NAME`` must mean the run's container, not the team's own of that name. ``named``: name → service."""
+    """Rewrite a service's ``container:NAME`` references to the run's services, not the team's containers of that name.
+
+    ``service_names`` maps container names to services.
+    """
     for key in ("network_mode", "pid", "ipc"):
         kind, _, name = service.get(key, "").partition(":")
         if kind == "container" and name in named:
@@ -119,6 +137,7 @@ def _refer_to_services(service: Model, named: Mapping[str, str]) -> None:
 
 
 def _of_member(service: Model, names: tuple[str, ...], changes: ServiceChanges) -> Model:
+    """Return a copy of a service for one member, with the member's aliases, command, variables and ports."""
     service = copy.deepcopy(service)
     service.pop("scale", None)
     (service.get("deploy") or {}).pop("replicas", None)
@@ -139,6 +158,7 @@ def _of_member(service: Model, names: tuple[str, ...], changes: ServiceChanges) 
 
 
 def _also_called(service: Model, *names: str) -> None:
+    """Add host name aliases to a service in all its networks."""
     networks = service.get("networks") or {}
     for network, given in networks.items():
         settings = given or {}
@@ -146,5 +166,5 @@ def _also_called(service: Model, *names: str) -> None:
 
 
 def _literal(text: str) -> str:
-    """Compose fills in variables once more when it reads the project."""
+    """Escape ``$``, because Compose interpolates variables again when it reads the project."""
     return text.replace("$", "$$")

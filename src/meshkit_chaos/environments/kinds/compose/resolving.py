@@ -1,4 +1,7 @@
-"""The description of a compose project → its state, with every template filled in but those of secrets. Asks nobody."""
+"""Builds the state of a Compose environment from its description, without contacting Docker.
+
+Every template is filled in, except for secrets.
+"""
 
 from __future__ import annotations
 
@@ -26,31 +29,41 @@ from meshkit_chaos.scenario.kinds.compose.kind import settings_of
 from meshkit_chaos.scenario.reachable import places_of
 
 _ENGINE: Final = "engine."
-"""Before the names of the variables that chose the Engine, among every member's values."""
+"""The prefix, in every member's template values, of the variables that selected the Engine."""
 
 
 def engine_of(state: EnvironmentState) -> dict[str, str]:
-    """The Engine that it was made on, whatever the shell of a later ``recover`` would choose."""
+    """Return the variables that select the Engine on which the environment was created.
+
+    A later ``recover`` must use that Engine, whichever Engine its shell selects.
+    """
     values = state.members[0].values
     return {name.removeprefix(_ENGINE): text for name, text in values.items() if name.startswith(_ENGINE)}
 
 
 def project_name(marker: str) -> str:
-    """Compose puts it as a label on all that it makes: so containers, networks and volumes bear the marker."""
+    """Return the Compose project name for an environment marker.
+
+    Compose labels everything with the project name, so all containers, networks and volumes carry the marker.
+    """
     return f"chaos-{marker.lower()}"
 
 
 def project_of(state: EnvironmentState) -> str:
+    """Return the environment's Compose project name: the configured one, or else one derived from its marker."""
     return settings_of(state.description).project or project_name(state.marker)
 
 
 def binaries_in(folder: Path) -> Path:
-    """Where the verified copies lie that are mounted into containers."""
+    """Return the directory for the verified copies of the binaries that are mounted into containers."""
     return folder.absolute() / "binaries"
 
 
 def resolved(request: EnvironmentRequest, engine: Mapping[str, str]) -> EnvironmentState:
-    """Everybody's host is its name, and its ports are those inside its container."""
+    """Build the environment's state from a request, with all templates except secrets filled in.
+
+    Each member's host is its name, and its ports are the ports inside its container.
+    """
     description = anchored(with_variables(request.description, request.given))
     numbers = settings_of(description).ports | {member.name: member.numbers for member in description.members}
     ports = {one.name: {name: str(numbers[one.name][name]) for name in one.ports} for one in description.everyone}
@@ -78,6 +91,7 @@ def resolved(request: EnvironmentRequest, engine: Mapping[str, str]) -> Environm
 
 
 def _spec(one: Described, description: EnvironmentDescription, values: dict[str, str]) -> MemberSpec:
+    """Build the spec of a member, client or dependency, with its templates filled in."""
     spec = MemberSpec(name=one.name, argv=(), env={}, folder="", log="", values=values)
     if not isinstance(one, MemberDescription):
         client = isinstance(one, ClientDescription)

@@ -1,4 +1,4 @@
-"""Processor and memory in the Engine's words: how a container's limit is read and set, and what its statistics tell. Pure."""
+"""Reading and setting a container's CPU and memory limits in the Engine's format, and parsing its statistics."""
 
 from __future__ import annotations
 
@@ -13,15 +13,18 @@ HostConfig = Mapping[str, Any]
 _USUAL_PERIOD_US: Final = 100_000
 _LEAST_MEMORY: Final = 6 * 2**20
 _ENDLESS_MEMORY: Final = 2**60
-"""The Engine changes a limit of memory, and never takes one away."""
+"""Stands for no limit, because the Engine can change a memory limit but never remove one."""
 _SWAP: Final = 2**20
-"""Without any, control groups of version 1 count refusals where the Engine does not look."""
+"""A little swap. Without any, cgroup v1 counts failed allocations in a counter that the Engine does not report."""
 _AT_THE_LIMIT: Final = 0.99
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ResourceUsage:
-    """One look at a container. ``memory``: bytes in all; ``needed``: without idle cache, as ``docker stats`` has it."""
+    """One sample of a container's CPU and memory usage.
+
+    ``memory`` is the total in bytes. ``working_set`` excludes idle cache, as ``docker stats`` does.
+    """
 
     at: int = 0
     cpu_ns: int = 0
@@ -32,7 +35,10 @@ class ResourceUsage:
 
     @classmethod
     def read(cls, stats: Mapping[str, Any], at: int) -> ResourceUsage:
-        """Control groups of version 1 count refusals of memory, those of version 2 the pages searched because of them."""
+        """Parse a response of the Engine's ``stats`` endpoint that was received at the time ``at``.
+
+        ``reclaims`` counts failed allocations on cgroup v1, and the pages scanned because of them on cgroup v2.
+        """
         cpu, memory = stats["cpu_stats"], stats["memory_stats"]
         details = memory.get("stats") or {}
         return cls(
@@ -46,31 +52,39 @@ class ResourceUsage:
 
 
 class LimitedResource(Protocol):
+    """A resource, CPU or memory, whose limit can be read, changed and measured on a container."""
+
     def limit(self, config: HostConfig) -> float:
-        """0 for none."""
+        """Return the limit in a container's ``HostConfig``, or 0 if it has none."""
         ...
 
     def update(self, before: HostConfig, limit: float) -> dict[str, int]:
-        """What sets a limit on a container that had these settings; with its own limit, what restores them."""
+        """Return the ``HostConfig`` fields that set a limit on a container whose original settings are ``before``.
+
+        Passing the container's original limit restores those settings.
+        """
         ...
 
     def figures(self, limit: float, first: ResourceUsage, last: ResourceUsage) -> dict[Figure, float]:
-        """What faults ask about the time between two looks."""
+        """Return the named measurements that show the limit's effect between two usage samples."""
         ...
 
 
 class _Processor:
-    """In processors. The Engine takes a limit only in the form that the container already has."""
+    """The CPU limit, in cores. The Engine accepts a limit only in the form that the container already uses."""
 
     def limit(self, config: HostConfig) -> float:
+        """Return the container's CPU limit in cores, or 0 if it has none."""
         return float(config["NanoCpus"] / 1e9 or max(0, config["CpuQuota"]) / (config["CpuPeriod"] or _USUAL_PERIOD_US))
 
     def update(self, before: HostConfig, limit: float) -> dict[str, int]:
+        """Return the ``HostConfig`` fields that set this CPU limit, in the same form as ``before``."""
         if before["NanoCpus"]:
             return {"NanoCpus": round(limit * 1e9)}
         return {"CpuQuota": round(limit * (before["CpuPeriod"] or _USUAL_PERIOD_US)) or -1}
 
     def figures(self, limit: float, first: ResourceUsage, last: ResourceUsage) -> dict[Figure, float]:
+        """Return the CPU limit, and the CPU usage, duration and throttled periods between two samples."""
         return {
             Figure.CPU_SHARE_LIMIT: limit,
             Figure.CPU_SHARE: (last.cpu_ns - first.cpu_ns) / max(1, last.at - first.at),
@@ -80,26 +94,29 @@ class _Processor:
 
 
 class _Memory:
-    """In bytes. Under a fault there is next to no swap."""
+    """The memory limit, in bytes. A container under a fault gets almost no swap."""
 
     def limit(self, config: HostConfig) -> float:
+        """Return the container's memory limit in bytes, or 0 if it has none."""
         return float(config["Memory"] % _ENDLESS_MEMORY)
 
     def update(self, before: HostConfig, limit: float) -> dict[str, int]:
+        """Return the ``HostConfig`` fields that set this memory limit, or that restore the settings in ``before``."""
         if limit == self.limit(before):
             return {name: before[name] if before[name] > 0 else _ENDLESS_MEMORY for name in ("Memory", "MemorySwap")}
         return {"Memory": round(limit), "MemorySwap": round(limit) + _SWAP}
 
     def figures(self, limit: float, first: ResourceUsage, last: ResourceUsage) -> dict[Figure, float]:
+        """Return the memory limit, and how often the container reached it between two samples."""
         full = last.memory >= limit * _AT_THE_LIMIT > 0
         return {Figure.BYTES_LIMIT: limit, Figure.LIMIT_HITS: float(last.reclaims - first.reclaims or full)}
 
 
 def memory_limit(condition: MemoryLimit, usage: ResourceUsage) -> float:
-    """In bytes, and no less than the Engine allows."""
+    """Return the memory limit in bytes for a fault, based on current usage and at least the Engine's minimum."""
     return max(_LEAST_MEMORY, round(usage.needed * (1 + condition.growth)) + condition.more)
 
 
 RESOURCES: Final[dict[ConditionName, LimitedResource]] = {"limit-cpu": _Processor(), "limit-memory": _Memory()}
 LIMIT_SETTINGS: Final = ("NanoCpus", "CpuQuota", "CpuPeriod", "Memory", "MemorySwap")
-"""All that they read of a container's ``HostConfig``."""
+"""The fields of a container's ``HostConfig`` that hold its CPU and memory limits."""

@@ -1,7 +1,7 @@
-"""How this process reaches a container that documents call ``NAME:PORT``, as its neighbours do.
+"""Resolves ``NAME:PORT``, as containers address each other, to an address that this process can reach.
 
-Where the Engine's networks are on this machine, by the container's own address; elsewhere (Docker Desktop, rootless, remote) by
-a published port. Both may change with every start, so they are looked up for each connection.
+If the Engine's networks are on this machine, that is the container's own address. Otherwise (Docker Desktop, rootless, remote)
+it is a published port. Both can change with every start, so they are looked up for each connection.
 """
 
 from __future__ import annotations
@@ -32,17 +32,21 @@ _LOOPBACK: Final = "127.0.0.1"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class EngineLocation:
-    """``host``: where its published ports are. ``direct``: the addresses of its containers can be reached from here."""
+    """Where the Docker Engine is, as seen from this process.
+
+    ``host`` is the address of its published ports. ``direct`` is true if its containers' own addresses are reachable.
+    """
 
     host: str
     direct: bool
 
     @property
     def remote(self) -> bool:
+        """Whether the Engine runs on another machine."""
         return self.host != _LOOPBACK
 
     def route(self, container: Container, port: int) -> tuple[str, int] | None:
-        """None where there is none."""
+        """Return the host and port at which this process can reach a container's port, or None if it cannot."""
         if container.shared_network == "host":
             return self.host, port
         if self.direct and container.addresses:
@@ -55,7 +59,7 @@ class EngineLocation:
 
 
 async def locate(engine: DockerEngine) -> EngineLocation:
-    """Raises EnvironmentProblem."""
+    """Determine the Engine's host, and whether its containers are directly reachable. Raises EnvironmentProblem."""
     address = await address_of(engine.variables)
     if not address.startswith("unix://"):
         host = urlsplit(address if "://" in address else f"tcp://{address}").hostname
@@ -68,7 +72,7 @@ async def locate(engine: DockerEngine) -> EngineLocation:
 
 @contextmanager
 def _asking_engine() -> Iterator[None]:
-    """An Engine that is slow or away says nothing about the member that is looked up."""
+    """Attribute delays and errors in the block to the Docker Engine, so that they do not count against a member."""
     try:
         with instrument_time(ENGINE):
             yield
@@ -78,18 +82,22 @@ def _asking_engine() -> Iterator[None]:
 
 
 class ContainerRoutes(FromHere):
-    """A ``Reach`` that knows the containers of a project by name; any other host is connected to as usual."""
+    """Connects to a project's containers by name, and to any other host as usual."""
 
     def __init__(self, containers: ProjectContainers) -> None:
         self._containers = containers
         self._location: EngineLocation | None = None
 
     async def location(self) -> EngineLocation:
+        """Return where the Docker Engine is, determining it on first use."""
         self._location = self._location or await locate(self._containers.engine)
         return self._location
 
     async def resolve(self, host: str, port: int) -> tuple[str, int]:
-        """Raises EnvironmentProblem. One that is down is never tried: its address may be another container's by now."""
+        """Return the reachable address for a container's name and port. Other hosts are returned unchanged.
+
+        Raises EnvironmentProblem. A stopped container is never tried, because its address may now belong to another container.
+        """
         with _asking_engine():
             location, container = await self.location(), (await self._containers.listed()).get(member_name(host))
             if container is None and host not in self._containers.members:
@@ -109,11 +117,14 @@ class ContainerRoutes(FromHere):
             raise OSError(errno.ECONNREFUSED, error.message) from error
 
     async def for_command(self, argv: tuple[str, ...], values: Mapping[str, str]) -> dict[str, str]:
-        """Template values for a program of this machine, which knows no container by name. Raises EnvironmentProblem."""
+        """Return template values for a local command, with container names replaced by reachable addresses and ids.
+
+        Raises EnvironmentProblem.
+        """
         real = dict(values)
         if any("${member.container}" in word for word in argv):
             real["member.container"] = (await self._container(values["member.name"])).id
-            through_relay(ENGINE, lambda: self._containers.engine.call("GET", "/_ping"))  # as `docker exec` goes
+            through_relay(ENGINE, lambda: self._containers.engine.call("GET", "/_ping"))  # the path that `docker exec` takes
         for key, name in values.items():
             if key.endswith(".host") and any(f"${{{key}}}" in word for word in argv):
                 real[key] = next(iter((await self._container(name)).addresses), name)
@@ -130,7 +141,7 @@ class ContainerRoutes(FromHere):
         return listed.get(name) or await self._containers.needed(name)
 
     async def for_url(self, url: str) -> str:
-        """The same for an address, whose host may be a service. Raises EnvironmentProblem."""
+        """Return the URL with a service's host name replaced by a reachable address. Raises EnvironmentProblem."""
         parts = httpx2.URL(url)
         host, port = await self.resolve(parts.host, parts.port or (443 if parts.scheme == "https" else 80))
         return url if host == parts.host else str(parts.copy_with(host=host, port=port))

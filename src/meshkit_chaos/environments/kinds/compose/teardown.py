@@ -1,4 +1,7 @@
-"""Remove all that bears a project's label. Needs neither Compose nor the compose files, which may have changed or gone."""
+"""Removal of all containers, networks and volumes that have a project's label.
+
+This needs neither Compose nor the Compose files, which may have changed or been deleted.
+"""
 
 from __future__ import annotations
 
@@ -17,10 +20,11 @@ _AGAIN_S: Final = 0.2
 
 
 async def remove_project(engine: DockerEngine, project: str, *, anonymous: Collection[str], quiet_s: float) -> tuple[str, ...]:
-    """What is left, in words. An Engine that is just restarting is waited for.
+    """Remove a project's containers, networks and volumes, and return a description of each leftover.
 
-    ``anonymous``: volumes without a label, which stay where somebody else removed their container. ``quiet_s``: for how long
-    nothing new must appear: the Engine goes on making what it was asked for by a process that has been killed since.
+    This waits for an Engine that is restarting. ``anonymous`` lists unlabelled volumes, which remain if their container was
+    removed externally. ``quiet_s`` is how long no new resource may appear, because the Engine completes the requests of a
+    process that has since been killed.
     """
     clock = SystemClock()
     until = clock.monotonic_ns() + _PATIENCE_NS
@@ -39,7 +43,7 @@ async def remove_project(engine: DockerEngine, project: str, *, anonymous: Colle
 
 
 async def _sweep(engine: DockerEngine, project: str, anonymous: Collection[str]) -> tuple[bool, list[str]]:
-    """Whether anything was found, and what of it could not be removed."""
+    """Try once to remove a project's resources. Return whether any were found, and the errors for those that remain."""
     label = f"{PROJECT_LABEL}={project}"
     listed = await engine.labelled("containers", f"{HELPER_LABEL}={project}") + await engine.labelled("containers", label)
     left = await asyncio.gather(*(_remove(engine, "container", one["Names"][0].lstrip("/"), one["Id"]) for one in listed))
@@ -51,6 +55,7 @@ async def _sweep(engine: DockerEngine, project: str, anonymous: Collection[str])
 
 
 async def _remove(engine: DockerEngine, what: str, name: str, key: str) -> str:
+    """Remove one container, network or volume, and return an error message, or "" on success."""
     try:
         await (engine.remove_container(key) if what == "container" else engine.call("DELETE", f"/{what}s/{key}", allow=GONE))
     except EnvironmentProblem as error:

@@ -1,1 +1,4 @@
-"""A mesh in Kubernetes: seen and reached through the API server, broken by objects that the cluster itself takes back."""
+"""The `kubernetes` environment kind, whose members are pods.
+
+Pods are observed and reached through the API server. Faults are objects that the cluster reverts by itself.
+"""

@@ -1,4 +1,4 @@
-"""Checks of members that are pods, and the operator's commands about them, which run on this machine."""
+"""Runs checks against member pods, and user-defined commands for those pods, from this machine."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from meshkit_chaos.slo import Check, CheckResult, CommandCheck, Duration, TcpChe
 
 
 class PodAsking:
-    """``may_run``: the commands that the operator allowed."""
+    """Runs checks and local commands for members that are pods. ``may_run`` holds the commands that the user allowed."""
 
     def __init__(self, state: EnvironmentState, scope: MeshScope, *, secrets: Secrets, folder: Path) -> None:
         self._document, self._pods, self._secrets, self._folder = state.description.path, scope.pods, secrets, folder
@@ -29,8 +29,9 @@ class PodAsking:
         self.may_run = permission.NOTHING
 
     async def check(self, member: str, check: Check, timeout: Duration) -> CheckResult:  # noqa: ASYNC109  # part of the check
+        """Run an HTTP, TCP or command check against a member's pod."""
         if isinstance(check, CommandCheck):
-            if any("${member.pod}" in word for word in check.argv):  # as `kubectl exec` goes
+            if any("${member.pod}" in word for word in check.argv):  # the path that `kubectl exec` takes
                 through_relay(API_SERVER, self._pods.workload)
             try:
                 ended = await self._run(member, check.argv, what=f"the check {check.argv[0]!r} of {member}", within=timeout)
@@ -48,12 +49,14 @@ class PodAsking:
         )
 
     async def operate(self, member: str, argv: tuple[str, ...], *, what: str, within: Duration, undoes: bool) -> Ended:
+        """Run a user-defined command for a member on this machine, after refreshing the list of pods."""
         await self._pods.look()
         return await self._run(member, argv, what=what, within=within, ledger=Ledger(folder=self._folder, must=not undoes))
 
     async def _run(
         self, member: str, argv: tuple[str, ...], *, what: str, within: Duration, ledger: Ledger | None = None
     ) -> Ended:
+        """Run a local command with a member's template values and environment variables."""
         runner = Runner.beside(self._document, secrets=self._secrets, may_run=self.may_run)
         env = {name: self._secrets.reveal(text) for name, text in self._specs[member].env.items()}
         return await runner.run(argv, what=what, values=self._values(member), env=env, within=within, ledger=ledger)

@@ -1,4 +1,4 @@
-"""How a mesh in Kubernetes is registered, deployed and opened, and what is asked of its cluster beforehand."""
+"""The driver of the `kubernetes` kind: it checks the cluster, and registers, creates and opens environments."""
 
 from __future__ import annotations
 
@@ -35,7 +35,11 @@ from meshkit_chaos.scenario.model import Scenario
 
 
 class KubernetesDriver(Driver):
-    """A document with ``deploy`` is ``planned``, one with ``namespace`` is registered."""
+    """The driver for Kubernetes environments.
+
+    An environment file with ``deploy`` is deployed by this tool. A file with ``namespace`` describes an existing system, which
+    is only registered.
+    """
 
     def planned(self, request: EnvironmentRequest) -> KubernetesEnvironment:
         environment = KubernetesEnvironment(new_state(request), request.folder, for_one_run=request.plan is not None)
@@ -43,6 +47,7 @@ class KubernetesDriver(Driver):
         return environment
 
     def register(self, request: EnvironmentRequest) -> EnvironmentState:
+        """Save the state of an environment that already runs in a cluster, after checking its commands and secrets."""
         permission.refuse(use for use in permission.commands_of(request.description) if use.argv not in request.may_run)
         Secrets.of(request.description).refuse_missing()
         state = new_state(request)
@@ -50,12 +55,13 @@ class KubernetesDriver(Driver):
         return state
 
     def open(self, state: EnvironmentState, folder: Path) -> KubernetesEnvironment:
-        """Its own commands were allowed before its state was written."""
+        """Open a saved environment, and allow its commands, which the user approved before the state was written."""
         environment = KubernetesEnvironment(state, folder)
         environment.allow(permission.allowed(permission.commands_of(state.description)))
         return environment
 
     async def sweep(self, description: EnvironmentDescription, *, marker: str, data: str) -> tuple[str, ...]:
+        """Delete the namespace that was created for this marker, and return the error message if that fails."""
         try:
             async with _cluster_of(mesh_of(description)) as api:
                 await delete_namespace(api, marker)
@@ -68,21 +74,25 @@ class KubernetesDriver(Driver):
         return await collect_pod_logs(environment.scope, into, environment.secrets.redactor)
 
     def lacking(self, plan: Plan) -> list[str]:
+        """Return the reasons why the cluster cannot run the plan."""
         try:
             return asyncio.run(_lacking(plan))
         except (CannotRun, EnvironmentProblem) as error:
             return [f"{error.message} ({error.hint})" if error.hint else error.message]
 
     def warnings(self, plans: Sequence[Plan]) -> list[str]:
+        """Return a warning if the plans set CPU or memory limits whose effect cannot be measured in this cluster."""
         try:
             return asyncio.run(_warnings(plans))
         except (CannotRun, EnvironmentProblem):
-            return []  # ``lacking`` reports a cluster that cannot be reached
+            return []  # an unreachable cluster is reported as an unmet requirement
 
     def runner_needs(self, description: EnvironmentDescription) -> Iterator[str]:
+        """Yield a note about what a CI job needs to reach the cluster."""
         yield "the job needs a kubeconfig in KUBECONFIG and network access to the API server; --matrix can configure both"
 
     def permissions(self, description: EnvironmentDescription, scenarios: Sequence[Scenario], *, account: str) -> list[Object]:
+        """Return the RBAC manifests that let a service account run these scenarios."""
         mesh = mesh_of(description)
         home, _, name = account.rpartition(":")
         home = home or mesh.namespace or "default"
@@ -97,6 +107,7 @@ class KubernetesDriver(Driver):
 
 @asynccontextmanager
 async def _cluster_of(mesh: KubernetesMesh) -> AsyncIterator[KubeApi]:
+    """Yield an API client for the cluster that the settings name, and close it afterwards."""
     context = load_context(mesh.context, os.environ)
     api = KubeApi(lambda: context, SystemClock())
     try:
@@ -106,6 +117,7 @@ async def _cluster_of(mesh: KubernetesMesh) -> AsyncIterator[KubeApi]:
 
 
 async def _lacking(plan: Plan) -> list[str]:
+    """Query the cluster, and return the reasons why it cannot run the plan."""
     mesh, members = mesh_of(plan.environment), plan.capabilities.members
     async with _cluster_of(mesh) as api:
         needs = needs_of(plan.environment, mesh.seen_from(inside=api.connection.context.inside), [plan.scenario])
@@ -117,6 +129,7 @@ async def _lacking(plan: Plan) -> list[str]:
 
 
 async def _warnings(plans: Sequence[Plan]) -> list[str]:
+    """Query the cluster, and return a warning if the effect of the plans' CPU or memory limits cannot be measured."""
     description = plans[0].environment
     mesh = mesh_of(description)
     needs = needs_of(description, mesh, [plan.scenario for plan in plans])

@@ -1,4 +1,4 @@
-"""Pods as the members of an environment. Whoever breaks something holds the namespace's Lease; looking needs none."""
+"""The environment whose members are Kubernetes pods. Injecting faults requires the namespace's Lease; observing does not."""
 
 from __future__ import annotations
 
@@ -58,11 +58,14 @@ from meshkit_chaos.slo import Check, CheckResult, CommandCheck, Duration
 _ASK_WITHIN: Final = Duration(2 * 10**9)
 _ASK_EVERY_S: Final = 0.1
 _UNPLANNED_HOLD: Final = Duration(300 * 10**9)
-"""Of a lever that is pulled outside a run."""
+"""The maximum duration of a fault whose action is run outside a run."""
 
 
 class KubernetesEnvironment:
-    """Implements ``StandingEnvironment``. ``for_one_run``: what it deploys may be deleted by others once its Lease expires."""
+    """An environment whose members are the pods of a Kubernetes workload.
+
+    With ``for_one_run``, other runs may delete the deployed namespace once its Lease has expired.
+    """
 
     data_folder = ""
     same_boot = True
@@ -78,7 +81,7 @@ class KubernetesEnvironment:
         self._taking = asyncio.Lock()
         self.secrets = Secrets.of(description)
         api, mesh = KubeApi(lambda: pinned_context(state), self._clock), mesh_of(description, state.marker)
-        # A state folder can be copied to another machine, where its lock keeps nobody out.
+        # The holder includes the machine, because a state directory can be copied to a machine where its lock has no effect.
         holder = f"{state.id} on {os.uname().nodename} ({state.marker}/{boot_id()[:8]})"
         self.scope = MeshScope(
             api=api,
@@ -101,7 +104,10 @@ class KubernetesEnvironment:
         self._asking.may_run |= more
 
     async def claim(self, plan: Plan) -> None:
-        """The mesh is looked at last: a run that died may have left it scaled down."""
+        """Take the namespace's Lease and check that the cluster can run the plan. Raises CannotRun otherwise.
+
+        The workload is checked last, because a crashed run may have left it scaled down.
+        """
         api, mesh, pods = self.scope.api, self.scope.mesh, self.scope.pods
         try:
             needs = needs_of(self._description, mesh.seen_from(inside=api.connection.context.inside), [plan.scenario])
@@ -116,8 +122,9 @@ class KubernetesEnvironment:
             raise CannotRun("; ".join(reasons))
 
     async def _clean_up_after_others(self) -> None:
+        """Revert the faults that an earlier holder of the Lease left, and give the members time to become ready."""
         await self._levers.undo_all()
-        with contextlib.suppress(EnvironmentProblem):  # the steady state will tell
+        with contextlib.suppress(EnvironmentProblem):  # the steady-state check will report it
             await side_by_side(self._until_ready(member, self.scope.ready_within) for member in self._specs)
 
     async def _hold_lease(self) -> None:
@@ -126,7 +133,11 @@ class KubernetesEnvironment:
             await (lease.renew() if lease.taken else lease.take(self._levers.undo_all))
 
     async def quiesce(self) -> tuple[str, ...]:
-        """A new Lease disowns whatever a dead runner still has on its way. Raises EnvironmentBusy where a successor has it."""
+        """End leftover commands and take the Lease, and return a description of anything that failed.
+
+        With a new Lease, any object that a dead runner is still creating has no owner. Raises EnvironmentBusy if a later run
+        holds the Lease.
+        """
         left = await end_left_commands(self._folder)
         try:
             await self._hold_lease()
@@ -135,6 +146,7 @@ class KubernetesEnvironment:
         return left
 
     async def deploy(self) -> tuple[MemberUp, ...]:
+        """Create the run's namespace and the objects of its manifests, and wait until all members are ready."""
         api, mesh = self.scope.api, self.scope.mesh
         if mesh.deploy is None:
             raise EnvironmentProblem(
@@ -154,13 +166,16 @@ class KubernetesEnvironment:
         return await self.members()
 
     async def teardown(self) -> tuple[str, ...]:
-        """Faults go first, while Chaos Mesh can still reach their pods. A mesh that others run stays."""
+        """Revert all faults, delete the namespace if this tool deployed it, and describe what remains.
+
+        Faults are reverted first, while Chaos Mesh can still reach their pods.
+        """
         left = await end_left_commands(self._folder)
         try:
             if self.scope.mesh.deploy is None:
                 await self.scope.lease.give_back(self._levers.undo_all)
                 return left
-            with contextlib.suppress(EnvironmentProblem):  # what stays keeps the namespace, and is told with it
+            with contextlib.suppress(EnvironmentProblem):  # a leftover fault blocks the deletion, which reports it
                 await self._levers.undo_all()
             await delete_namespace(self.scope.api, self.marker)
         except EnvironmentProblem as error:
@@ -168,7 +183,7 @@ class KubernetesEnvironment:
         return left
 
     async def close(self) -> None:
-        with contextlib.suppress(EnvironmentProblem):  # the Lease then expires, and the next one to come cleans up
+        with contextlib.suppress(EnvironmentProblem):  # the Lease then expires, and the next run cleans up
             await self.scope.lease.give_back(self._levers.undo_all)
         await self._levers.close()
         await self._asking.close()
@@ -191,6 +206,10 @@ class KubernetesEnvironment:
         await self.pull_together((call,), lasting=_UNPLANNED_HOLD)
 
     async def pull_together(self, calls: tuple[LeverCall, ...], *, lasting: Duration) -> None:
+        """Run several actions, in order for each member and concurrently across members.
+
+        ``lasting`` is the planned duration of the fault. The cluster ends the fault by itself soon after that time.
+        """
         for call in calls:
             if call.member not in self._specs:
                 raise EnvironmentProblem(f"there is no member {call.member!r} in environment {self._description.name}")
@@ -198,7 +217,7 @@ class KubernetesEnvironment:
                 raise EnvironmentProblem(f"environment {self._description.name} has no action {lever_name(call)}")
         if not all(isinstance(call, Start | Resume | Unshape | Lift) for call in calls):
             await self._hold_lease()
-        held = lasting + self.scope.patience * 2  # a duration counts from creation, a hold from when all is seen to bite
+        held = lasting + self.scope.patience * 2  # a duration starts at creation, a hold once all took effect
 
         async def pull_on(member: str) -> None:
             for call in calls:
@@ -208,6 +227,7 @@ class KubernetesEnvironment:
         await side_by_side(map(pull_on, dict.fromkeys(call.member for call in calls)))
 
     async def _pull(self, call: LeverCall, *, held: Duration, restarts: bool) -> None:
+        """Run one action on a member, with a drain before a stop and a wait for readiness after a start."""
         match call:
             case Impose(condition=NamedLever()) | Lift(condition="named-lever"):
                 await self._acts.change(call, self._specs[call.member])
@@ -223,7 +243,7 @@ class KubernetesEnvironment:
             await self._until_ready(call.member, self.scope.ready_within)
 
     async def _until_ready(self, member: str, within: Duration) -> None:
-        """By the pod's own readiness, and then by the document's."""
+        """Wait until a member's pod is ready, and then until the environment's own readiness check passes."""
         ready, last = self._description.ready, CheckResult(False)
         async with in_time(within, f"member {member} was not ready", lambda: last.detail or self.scope.trouble(member)):
             await self.scope.pods.until(member, partial(self._starts.has_started, member))
@@ -259,6 +279,7 @@ class KubernetesEnvironment:
         return self.scope.patience if isinstance(check, CommandCheck) else _ASK_WITHIN
 
     async def ping_gateway(self) -> None:
+        """Send a request to the API server to check that it responds, unless pods are reached directly."""
         if not self._asking.reach.direct:
             await self.scope.pods.workload()
 

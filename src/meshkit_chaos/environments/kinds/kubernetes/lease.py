@@ -1,7 +1,7 @@
-"""The Lease of a namespace: it keeps two runs apart, owns their faults, and tells a successor what else to undo.
+"""The Lease of a namespace, which keeps runs apart, owns their faults, and stores undo notes for a successor.
 
-Whoever finds it expired takes it over, cleans up, deletes it and makes a new one. The new one has another uid, so whatever a
-runner that was only asleep creates afterwards has no owner, and the cluster deletes it.
+A run that finds the Lease expired takes it over, cleans up, deletes it and creates a new one. The new Lease has another uid. If
+the previous runner was only suspended, any object that it creates afterwards has no owner, and the cluster deletes it.
 """
 
 from __future__ import annotations
@@ -25,6 +25,7 @@ CleanUp = Callable[[], Awaitable[None]]
 
 
 def seconds_left(lease: Object, now: float) -> float:
+    """Return the seconds until a Lease expires, or 0 if it has expired or has no holder."""
     renewed = at(lease, "spec.renewTime")
     if not renewed or not at(lease, "spec.holderIdentity"):
         return 0
@@ -32,7 +33,10 @@ def seconds_left(lease: Object, now: float) -> float:
 
 
 class NamespaceLease:
-    """``holder`` is the same for a runner and its watchdog, which therefore need not wait for the Lease to expire."""
+    """A Kubernetes Lease that gives one run exclusive use of a namespace.
+
+    A runner and its watchdog use the same ``holder``, so the watchdog need not wait for the Lease to expire.
+    """
 
     def __init__(self, api: KubeApi, namespace: str, *, holder: str) -> None:
         self._api, self._namespace, self._holder = api, namespace, holder
@@ -43,16 +47,20 @@ class NamespaceLease:
 
     @property
     def taken(self) -> bool:
-        """By this process; it may have been lost since."""
+        """Whether this process has acquired the Lease. The Lease may have been lost since."""
         return bool(self._uid)
 
     @property
     def owner_reference(self) -> Object:
+        """The owner reference that makes the cluster delete an object together with this Lease."""
         assert self._uid, "nothing is broken without the Lease"
         return {"apiVersion": LEASES.version, "kind": LEASES.kind, "name": LEASE_NAME, "uid": self._uid}
 
     async def take(self, clean_up: CleanUp) -> None:
-        """Raises EnvironmentBusy, and what ``clean_up`` raises about what an earlier holder left."""
+        """Acquire the Lease, first calling ``clean_up`` if an earlier holder left one behind.
+
+        Raises EnvironmentBusy if another run holds the Lease, and any error from ``clean_up``.
+        """
         try:
             if (found := await self._api.find(self._path)) is not None:
                 self._refuse_held(found)
@@ -67,7 +75,10 @@ class NamespaceLease:
             raise self._busy("another run, which started just before this one") from None
 
     async def refuse_if_held(self) -> None:
-        """One request, for those who ask again and again. That it may not be read is told later, with all other rights."""
+        """Raise EnvironmentBusy if another run holds the Lease. This takes one request, so it is cheap to poll.
+
+        A missing permission to read the Lease is ignored here, and reported later with all other missing permissions.
+        """
         with contextlib.suppress(ApiRefusal):
             self._refuse_held(await self._api.get(self._path))
 
@@ -89,21 +100,28 @@ class NamespaceLease:
     async def _renew_forever(self) -> None:
         while True:
             await asyncio.sleep(_RENEW_EVERY_S)
-            with contextlib.suppress(EnvironmentProblem):  # the next lever renews it, too, and tells
+            with contextlib.suppress(EnvironmentProblem):  # the next action also renews, and reports errors
                 await self.renew()
 
     async def _ours(self) -> Object | None:
+        """Return the Lease object if this holder still has it, otherwise None."""
         found = await self._api.find(self._path)
         same = at(found, "spec.holderIdentity") == self._holder and self._uid in {"", at(found, "metadata.uid")}
         return found if same else None
 
     async def notes(self) -> dict[str, str]:
-        """What is to be undone beside the objects that it owns; nothing of another holder's."""
+        """Return the undo notes on this holder's Lease, for changes that deleting its owned objects does not revert.
+
+        Empty if the Lease has another holder.
+        """
         written = at(await self._ours(), "metadata.annotations", {})
         return {key.removeprefix(_NOTE): text for key, text in written.items() if key.startswith(_NOTE)}
 
     async def renew(self, notes: Mapping[str, str] | None = None) -> None:
-        """With more notes; an empty one is struck out. Raises EnvironmentProblem where the Lease is not ours any more."""
+        """Renew the Lease and add undo notes to it. A note with an empty text is removed.
+
+        Raises EnvironmentProblem if this run no longer holds the Lease.
+        """
         async with self._writing:
             for left in reversed(range(_TRIES)):
                 if (found := await self._ours()) is None:
@@ -122,7 +140,10 @@ class NamespaceLease:
                     return
 
     async def give_back(self, clean_up: CleanUp) -> None:
-        """Where ``clean_up`` raises, the Lease stays and expires: the next one to come tries again."""
+        """Call ``clean_up``, then delete the Lease.
+
+        If ``clean_up`` raises, the Lease stays until it expires, and the next run retries the clean-up.
+        """
         try:
             if self._uid and await self._ours() is not None:
                 await clean_up()

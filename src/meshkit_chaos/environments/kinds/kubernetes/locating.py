@@ -1,7 +1,7 @@
-"""Where a mesh is: its settings with their variables filled in, and the cluster that was meant when its state was written.
+"""Builds a Kubernetes environment's settings and state, and finds the cluster that the state was written for.
 
-The state pins context and server, so that an undo never follows a later ``kubectl config use-context`` into another cluster.
-It holds no credential.
+The state pins the context and the server, so that a revert never follows a later ``kubectl config use-context`` to another
+cluster. The state holds no credentials.
 """
 
 from __future__ import annotations
@@ -26,7 +26,10 @@ from meshkit_chaos.scenario.kinds.kubernetes.settings import KubernetesMesh, Pau
 
 
 def mesh_of(description: EnvironmentDescription, marker: str = "") -> KubernetesMesh:
-    """One that is deployed has a namespace only once it has a marker. Raises CannotRun."""
+    """Return an environment's Kubernetes settings with their variables filled in. Raises CannotRun.
+
+    An environment that this tool deploys has a namespace only once it has a marker.
+    """
     mesh, values = description.settings_as(KubernetesMesh), document_values(description, {})
 
     def namespace(text: str) -> str:
@@ -49,7 +52,10 @@ def mesh_of(description: EnvironmentDescription, marker: str = "") -> Kubernetes
 
 
 def new_state(request: EnvironmentRequest) -> EnvironmentState:
-    """Reads the kubeconfig, and asks no cluster. Raises CannotRun."""
+    """Build a new environment's state from a request and the kubeconfig, without contacting the cluster.
+
+    Raises CannotRun.
+    """
     description = anchored(with_variables(request.description, request.given))
     mesh = mesh_of(description, request.marker)
     context = load_context(mesh.context, os.environ)
@@ -73,7 +79,10 @@ def new_state(request: EnvironmentRequest) -> EnvironmentState:
 
 
 def pinned_context(state: EnvironmentState) -> KubeContext:
-    """From the kubeconfig of then, or else from today's: that of a CI job is gone with the job. Raises EnvironmentProblem."""
+    """Load the kubeconfig context that an environment was created with. Raises EnvironmentProblem.
+
+    The original kubeconfig is tried first and then the current one, because a CI job's kubeconfig is deleted with the job.
+    """
     pinned = state.members[0].values
     name, server = pinned["cluster.context"], pinned["cluster.server"]
     for variables in ({**os.environ, "KUBECONFIG": pinned["cluster.kubeconfig"]}, os.environ):

@@ -1,4 +1,4 @@
-"""Keep what a namespace knows before it is deleted: the end of each member's log, that before its last restart, its events."""
+"""Collection of each member's log, its log before the last restart, and its events, before the namespace is deleted."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _WITHIN: Final = Duration(30 * 10**9)
 
 
 async def collect_pod_logs(scope: MeshScope, into: Path, redactor: Redactor) -> list[LogCollected | ProblemNoted]:
-    """What cannot be had is said, not raised."""
+    """Write each member's redacted logs and events to ``into``. Failures are reported in the result, not raised."""
     facts: list[LogCollected | ProblemNoted] = []
 
     def keep(member: str, name: str, data: bytes) -> None:

@@ -1,6 +1,7 @@
-"""What is deployed for a run: files, folders of them, or a kustomization, read into objects for one namespace.
+"""Reads the manifests that are deployed for a run, from files, directories or a kustomization.
 
-Refuses, with every reason and before anything is created, what would reach beyond that namespace and so outlive it.
+Objects that would exist outside the run's namespace, and so outlive it, are rejected with all reasons before anything is
+created.
 """
 
 from __future__ import annotations
@@ -27,17 +28,19 @@ from meshkit_chaos.scenario.kinds.kubernetes.settings import KubernetesMesh
 from meshkit_chaos.text_files import plain_utf8
 
 ANY_NAMESPACE: Final = "meshkit-chaos-namespace"
-"""Stands for the run's namespace anywhere in a manifest. It is a valid name, so ``helm template --namespace`` takes it."""
+"""Stands for the run's namespace anywhere in a manifest. It is a valid name, so ``helm template --namespace`` accepts it."""
 _SUFFIXES: Final = (".yaml", ".yml", ".json")
 _KUSTOMIZATIONS: Final = ("kustomization.yaml", "kustomization.yml", "Kustomization")
 _VERSION: Final = re.compile(r"([a-z0-9][a-z0-9.-]*/)?v[a-z0-9]+")
 _FIRST: Final = ("ResourceQuota", "LimitRange", "ServiceAccount", "Secret", "ConfigMap", "Role", "RoleBinding", "Service")
-"""What pods need when they start."""
+"""The kinds that pods need when they start."""
 _LARGEST: Final = 16 * 2**20
 
 
 @dataclass(frozen=True, slots=True)
 class Manifest:
+    """One Kubernetes object to deploy, and the file that it came from."""
+
     source: Path
     body: Object
 
@@ -46,7 +49,7 @@ class Manifest:
 
 
 class _AsKubectl(yaml.SafeLoader):
-    """Dates, times such as ``12:30``, and a lone ``=`` stay the text that they are."""
+    """A YAML loader that, like kubectl, keeps dates, times such as ``12:30`` and a lone ``=`` as strings."""
 
     def construct_object(self, node: yaml.Node, deep: bool = False) -> Any:
         kind = node.tag.rpartition(":")[2]
@@ -55,7 +58,7 @@ class _AsKubectl(yaml.SafeLoader):
 
 
 async def read_manifests(mesh: KubernetesMesh) -> list[Manifest]:
-    """In the order in which they are created. Raises CannotRun, and EnvironmentProblem where kustomize fails."""
+    """Read the environment's manifests in creation order. Raises CannotRun, or EnvironmentProblem if kustomize fails."""
     found: list[Manifest] = []
     namespace = mesh.namespace or ANY_NAMESPACE
     for path in map(Path, mesh.deploy.manifests if mesh.deploy is not None else ()):
@@ -78,6 +81,7 @@ async def _kustomized(path: Path) -> str:
 
 
 def _files(path: Path) -> dict[Path, str]:
+    """Return the text of a manifest file, or of each manifest in a directory. Raises CannotRun for a Helm chart."""
     if (path / "Chart.yaml").is_file():
         raise CannotRun(
             f"{path} is a Helm chart",
@@ -98,21 +102,25 @@ def _files(path: Path) -> dict[Path, str]:
 
 
 def _files_below(folder: Path) -> list[Path]:
-    """None that are hidden: a ConfigMap that is mounted has each of its files in a hidden folder once more."""
+    """Return the YAML and JSON files below a directory.
+
+    Hidden files are skipped, because a mounted ConfigMap has a second copy of each file in a hidden directory.
+    """
     found = (one for one in folder.rglob("*") if one.suffix in _SUFFIXES)
     return sorted(one for one in found if not any(part.startswith(".") for part in one.relative_to(folder).parts))
 
 
 def _documents(text: str) -> list[Any]:
+    """Parse text as one JSON document, or else as a stream of YAML documents."""
     with contextlib.suppress(ValueError):
-        return [json.loads(text)]  # it may be indented with tabs, which YAML may not
+        return [json.loads(text)]  # JSON may be indented with tabs, unlike YAML
     return [one for one in yaml.load_all(text, _AsKubectl) if one is not None]
 
 
 def _parsed(source: Path, text: str) -> Iterator[Manifest]:
     try:
         documents = _documents(text)
-    except (yaml.YAMLError, RecursionError) as error:  # its own words would quote the line, which may be a Secret's
+    except (yaml.YAMLError, RecursionError) as error:  # the parser's message could quote a Secret
         mark = getattr(error, "problem_mark", None)
         raise CannotRun(f"the manifest {source}{f':{mark.line + 1}' if mark else ''} is not valid YAML") from None
     for number, document in enumerate(documents, start=1):
@@ -122,14 +130,17 @@ def _parsed(source: Path, text: str) -> Iterator[Manifest]:
                 raise CannotRun(
                     f"document {number} of {source} is not a Kubernetes manifest; expected apiVersion, kind and metadata.name"
                 )
-            if "install" in at(body, "metadata.annotations", {}).get("helm.sh/hook", "install"):  # not a chart's tests
+            if "install" in at(body, "metadata.annotations", {}).get("helm.sh/hook", "install"):  # skip a chart's tests
                 yield Manifest(source, body)
 
 
 async def placed_manifests(
     api: KubeApi, mesh: KubernetesMesh, needs: Collection[ClusterNeed], *, count: int
 ) -> list[tuple[ApiResource, Manifest]]:
-    """Each with the resource that this cluster keeps it as. Raises CannotRun."""
+    """Read the manifests, check that the cluster can deploy them, and pair each with its resource type.
+
+    ``count`` is the expected number of replicas. Raises CannotRun with every reason.
+    """
     manifests, namespace = await read_manifests(mesh), mesh.namespace or ANY_NAMESPACE
     served = {version: await api.served(version) for version in {one.body["apiVersion"] for one in manifests}}
     found, reasons = [], []

@@ -1,4 +1,7 @@
-"""What scenarios need of a cluster, and the rights for each need: one table for roles and for the check before a run."""
+"""The cluster features that scenarios need, and the RBAC rights for each feature.
+
+The generated roles and the preflight check use the same table.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +20,7 @@ from meshkit_chaos.slo import Check, HttpCheck, TcpCheck
 
 
 class ClusterNeed(Enum):
-    """The value is what messages call it."""
+    """A feature that a run can need from the cluster. The value is its name in messages."""
 
     LOOKING = "every run"
     PROXY = "querying members through the API server's proxy"
@@ -37,7 +40,7 @@ class ClusterNeed(Enum):
 
 
 class AccessRight(NamedTuple):
-    """``namespace`` is empty for the whole cluster. ``name``: only for that one object."""
+    """One RBAC permission. ``namespace`` is empty for the whole cluster. ``name`` limits the right to one object."""
 
     namespace: str
     group: str
@@ -50,7 +53,7 @@ OF_CHAOS_MESH: Final = (ClusterNeed.CRASH, ClusterNeed.HOLD, ClusterNeed.LINKS)
 OF_LIMITS: Final = (ClusterNeed.CPU, ClusterNeed.MEMORY)
 _CHAOS: Final = POD_CHAOS.group
 _REPLACING: Final = ("", "pods", "delete")
-"""Also the way out where Chaos Mesh cannot take a fault back."""
+"""Also the fallback if Chaos Mesh cannot revert a fault."""
 _RIGHTS: Final = {
     ClusterNeed.LOOKING: [
         ("", "pods", "get list watch"),
@@ -86,6 +89,7 @@ _OF_LEVERS: Final = {
 
 
 def rights_for(need: ClusterNeed, mesh: KubernetesMesh) -> Iterator[AccessRight]:
+    """Yield the RBAC rights that one cluster feature requires."""
     namespace = mesh.helper_namespace if need in {ClusterNeed.PAUSE, ClusterNeed.METERING} else mesh.namespace
     for group, resource, verbs in _RIGHTS[need]:
         name = mesh.workload if group == "apps" else ""
@@ -99,6 +103,7 @@ def rights_for(need: ClusterNeed, mesh: KubernetesMesh) -> Iterator[AccessRight]
 
 
 def needs_of(description: EnvironmentDescription, mesh: KubernetesMesh, scenarios: Iterable[Scenario]) -> list[ClusterNeed]:
+    """Return the cluster features that the environment and these scenarios need."""
     found = {ClusterNeed.LOOKING, *((ClusterNeed.DEPLOYING,) if mesh.deploy is not None else ())}
     checks = list(_checks(description))
     for scenario in scenarios:
@@ -113,6 +118,7 @@ def needs_of(description: EnvironmentDescription, mesh: KubernetesMesh, scenario
 
 
 def _of_faults(scenario: Scenario, mesh: KubernetesMesh) -> Iterator[ClusterNeed]:
+    """Yield the cluster features that a scenario's faults need."""
     for step in fault_steps(scenario.steps):
         fault = CATALOGUE[step.fault].given(step.parameters)
         yield from (_OF_LEVERS[lever] for lever in fault.pulls if lever in _OF_LEVERS)
@@ -127,6 +133,7 @@ def _of_faults(scenario: Scenario, mesh: KubernetesMesh) -> Iterator[ClusterNeed
 
 
 def _checks(description: EnvironmentDescription) -> Iterator[Check | None]:
+    """Yield the checks in an environment file: for roles, readiness, draining, named actions and metrics."""
     yield from description.roles.values()
     yield from (one.check for one in (description.ready, description.drain, *description.named_levers.values()) if one)
     if description.drain is not None:
@@ -136,7 +143,7 @@ def _checks(description: EnvironmentDescription) -> Iterator[Check | None]:
 
 
 def _to_ask(check: HttpCheck | TcpCheck, mesh: KubernetesMesh) -> ClusterNeed:
-    """As ``PodReach`` will decide of each request."""
+    """Return whether a check needs the API server's proxy or a port-forward, by the same rules as ``PodConnector``."""
     if isinstance(check, TcpCheck) or mesh.reach == "port-forward":
         return ClusterNeed.PORT_FORWARD
     if check.url.startswith("https:") or {name.lower() for name in check.headers} & {"authorization", "host"}:

@@ -1,7 +1,7 @@
-"""Which pod is which member, and what its status says of the member's process.
+"""Maps pods to members, and derives a member's state from its pod's status.
 
-A member is a slot of a workload. A StatefulSet names its pods after their slots. A Deployment does not: a pod keeps the slot
-that it was first seen in, and a new one takes a slot that became free.
+A member is a slot of a workload. A StatefulSet names its pods after their slots. In a Deployment, a pod keeps the slot that it
+was first seen in, and a new pod takes a slot that has become free.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ _OPERATORS: Final = {
 
 @dataclass(frozen=True, slots=True)
 class MemberPod:
-    """A pod as the API server has it, and the name of the container that is the member."""
+    """A pod object from the API server, and the name of the container that is the member."""
 
     found: Object
     container: str
@@ -47,17 +47,21 @@ class MemberPod:
 
     @property
     def address(self) -> str:
+        """The pod's IP address, or "" if it has none yet."""
         return str(at(self.found, "status.podIP", ""))
 
     @property
     def spec(self) -> Object:
+        """The spec of the member's container."""
         return self._own("spec.containers")
 
     @property
     def status(self) -> Object:
+        """The status of the member's container."""
         return self._own("status.containerStatuses")
 
     def _own(self, path: str) -> Object:
+        """Return the entry for the member's container from the list at this dotted path in the pod."""
         return next((one for one in at(self.found, path, ()) if one["name"] == self.container), {})
 
     @property
@@ -66,12 +70,12 @@ class MemberPod:
 
     @property
     def identity(self) -> str:
-        """The first half changes with the pod, the second with its process."""
+        """The pod's uid and the container's id, a value that changes when the pod is replaced or its process restarts."""
         return f"pod {self.uid} container {self.container_id[:12]}"
 
     @property
     def running(self) -> bool:
-        """Chaos Mesh holds a member down by giving it an image called pause, which may well run."""
+        """Whether the member's container is running, not counting the pause image that Chaos Mesh uses to keep it down."""
         stand_in = str(self.status.get("image", "")).rpartition("/")[2].partition("@")[0].partition(":")[0] == "pause"
         return "running" in self.status.get("state", {}) and not stand_in
 
@@ -81,7 +85,7 @@ class MemberPod:
 
     @property
     def trouble(self) -> str:
-        """Why it is not ready, as ``kubectl describe`` would tell."""
+        """The reason why the pod is not ready, as ``kubectl describe`` would show it."""
         unmet = [one for one in at(self.found, "status.conditions", ()) if one["status"] != "True"]
         why = at(self.status, "state.waiting") or at(self.status, "state.terminated") or (unmet[0] if unmet else {})
         told = ": ".join(filter(None, (why.get("reason"), why.get("message"))))
@@ -89,6 +93,7 @@ class MemberPod:
 
     @property
     def state(self) -> MemberState:
+        """The member's state according to the pod: whether it is up, its identity, and its image and configuration digests."""
         if not self.running:
             return DOWN
         started_with = json.dumps([self.spec.get(key) for key in ("command", "args", "env", "envFrom")], sort_keys=True)
@@ -102,7 +107,7 @@ class MemberPod:
 
 
 class WorkloadPods:
-    """The pods of one workload, by member. ``folder``: where a Deployment's slots are noted for the watchdog."""
+    """The pods of one workload, by member. A Deployment's slots are saved in ``folder`` for the watchdog."""
 
     def __init__(self, api: KubeApi, mesh: KubernetesMesh, *, members: Sequence[str], folder: Path | None) -> None:
         self.last: dict[str, MemberPod] = {}
@@ -117,6 +122,7 @@ class WorkloadPods:
             self._slots = json.loads(self._file.read_bytes()) if self._file is not None else {}
 
     async def workload(self) -> Object | None:
+        """Fetch the StatefulSet or Deployment, and note its selector and container. Return None if it does not exist."""
         found = await self._api.find(self.path)
         if found is not None:
             template = found["spec"]["template"]
@@ -127,12 +133,12 @@ class WorkloadPods:
 
     @property
     def missing(self) -> str:
-        """What to say where there is no such workload."""
+        """The error message for a workload that does not exist."""
         mesh, server = self._mesh, self._api.connection.context.cluster.server
         return f"there is no {mesh.workload_kind} {mesh.workload} in namespace {mesh.namespace} of {server}"
 
     async def look(self) -> dict[str, MemberPod]:
-        """Of the members that have a pod now."""
+        """Fetch the current pod of each member that has one."""
         if not self._selector and await self.workload() is None:
             if self._mesh.deploy is None:
                 raise EnvironmentProblem(self.missing)
@@ -140,18 +146,20 @@ class WorkloadPods:
         return self._assign(await self._api.items(PODS.path(self._mesh.namespace), self._selector))
 
     async def of(self, member: str) -> MemberPod:
-        """Raises EnvironmentProblem where it has none."""
+        """Fetch a member's current pod. Raises EnvironmentProblem if it has none."""
         if (pod := (await self.look()).get(member)) is None:
             raise EnvironmentProblem(f"{member} has no pod in namespace {self._mesh.namespace}")
         return pod
 
     async def until(self, member: str, holds: Callable[[MemberPod | None], bool]) -> None:
+        """Watch a member's pod until the predicate is true. The predicate gets None if the member has no pod."""
         if not self._selector and await self.workload() is None:
             raise EnvironmentProblem(self.missing)
         selector = {"labelSelector": self._selector}
         await self._api.until(PODS.path(self._mesh.namespace), selector, lambda pods: holds(self._assign(pods).get(member)))
 
     def _assign(self, listed: list[Object]) -> dict[str, MemberPod]:
+        """Map the listed pods to members, and store the result in ``last``."""
         pods = {name_of(one): MemberPod(one, self._container) for one in listed if self._owns(one)}
         if self._mesh.workload_kind == "statefulset":
             slots = {member: member for member in self.members}
@@ -161,22 +169,23 @@ class WorkloadPods:
         return self.last
 
     def _owns(self, pod: Object) -> bool:
-        """Labels are not enough: a backup job or a canary may bear the same ones."""
+        """Return whether the workload owns a pod. Labels are not enough, because a backup job or a canary may share them."""
         owner = ("StatefulSet", self._mesh.workload)
         if self._mesh.workload_kind == "deployment":
             owner = ("ReplicaSet", f"{self._mesh.workload}-{at(pod, 'metadata.labels.pod-template-hash')}")
         return any((one["kind"], one["name"]) == owner for one in at(pod, "metadata.ownerReferences", ()))
 
     def _keep(self, slots: dict[str, str]) -> dict[str, str]:
+        """Remember the name of each member's pod, and write it to the slots file if it changed."""
         if slots != self._slots and self._file is not None:
-            with contextlib.suppress(OSError):  # faults bear their member's name, so they are undone without it, too
+            with contextlib.suppress(OSError):  # faults are labelled by member, so a revert works without it
                 self._file.write_text(json.dumps(slots), encoding="utf-8")
         self._slots = slots
         return slots
 
 
 def assign_slots(members: Sequence[str], before: Mapping[str, str], pods: Mapping[str, MemberPod]) -> dict[str, str]:
-    """Member → the name of its pod, for a Deployment. Free slots go to the oldest pods that have none."""
+    """Return the pod name for each member of a Deployment. Free slots go to the oldest unassigned pods."""
     alive = {name: pod.found for name, pod in pods.items() if at(pod.found, "status.phase") not in {"Failed", "Succeeded"}}
     kept = {member: name for member, name in before.items() if name in alive and member in members}
     new = [name for name, pod in alive.items() if name not in kept.values() and not at(pod, "metadata.deletionTimestamp")]
@@ -185,6 +194,7 @@ def assign_slots(members: Sequence[str], before: Mapping[str, str], pods: Mappin
 
 
 def label_selector(selector: Object) -> str:
+    """Convert a workload's ``selector`` object to the string form of a label selector."""
     terms = [f"{key}={value}" for key, value in selector.get("matchLabels", {}).items()]
     for one in selector.get("matchExpressions", ()):
         terms.append(_OPERATORS[one["operator"]].format(key=one["key"], values=",".join(one.get("values", ()))))

@@ -1,4 +1,4 @@
-"""What a cluster lacks for a run, each thing by its name. Only reads, and tries with ``dryRun``."""
+"""Preflight checks that name everything a cluster lacks for a run. They only read, or create with ``dryRun``."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from meshkit_chaos.scenario.kinds.kubernetes.settings import KubernetesMesh
 
 
 async def cluster_lacks(api: KubeApi, mesh: KubernetesMesh, needs: Collection[ClusterNeed]) -> list[str]:
-    """Of what is installed, and of what this user may do."""
+    """Return a message for each needed component that is not installed, and for the rights that the user lacks."""
     reasons = []
     if any(need in needs for need in OF_CHAOS_MESH) and not await api.served(POD_CHAOS.version):
         reasons.append("Chaos Mesh is not installed; it is needed for kill, network faults, and a stop with a hold")
@@ -44,7 +44,10 @@ async def cluster_lacks(api: KubeApi, mesh: KubernetesMesh, needs: Collection[Cl
 
 
 async def cannot_meter(api: KubeApi, mesh: KubernetesMesh) -> str:
-    """Why the helper pod that measures limits cannot run; empty if it can. A run starts without it, but cannot pass."""
+    """Return the reason why the helper pod that measures limits cannot run, or "" if it can.
+
+    A run starts without this helper, but cannot pass unless the member is OOM-killed.
+    """
     if mesh.pause_helper is None:
         return NO_IMAGE
     if denied := await _denied(api, mesh, [ClusterNeed.METERING]):
@@ -56,6 +59,7 @@ async def cannot_meter(api: KubeApi, mesh: KubernetesMesh) -> str:
 
 
 async def _denied(api: KubeApi, mesh: KubernetesMesh, needs: Collection[ClusterNeed]) -> str:
+    """Return a message that lists the needed rights which the user lacks, or "" if there are none."""
     wanted = list(dict.fromkeys(right for need in needs for right in rights_for(need, mesh)))
     allowed = await side_by_side(_may(api, right) for right in wanted)
     denied = [right for right, may in zip(wanted, allowed, strict=True) if not may]
@@ -63,6 +67,7 @@ async def _denied(api: KubeApi, mesh: KubernetesMesh, needs: Collection[ClusterN
 
 
 async def _not_admitted(api: KubeApi, what: str, path: str, trial: Object) -> str:
+    """Create an object with ``dryRun``, and return the reason why the cluster rejects it, or "" if it is admitted."""
     try:
         await api.create(path, trial, DRY_RUN)
     except ApiRefusal as refusal:
@@ -71,6 +76,7 @@ async def _not_admitted(api: KubeApi, what: str, path: str, trial: Object) -> st
 
 
 async def _may(api: KubeApi, right: AccessRight) -> bool:
+    """Return whether the current user has a right, according to a SelfSubjectAccessReview."""
     resource, _, below = right.resource.partition("/")
     asked = {**right._asdict(), "resource": resource, "subresource": below}
     review = await api.create(ACCESS_REVIEWS.path(), ACCESS_REVIEWS.new({}, spec={"resourceAttributes": asked}))
@@ -85,7 +91,7 @@ def _in_words(rights: Collection[AccessRight]) -> str:
 
 
 async def mesh_lacks(api: KubeApi, mesh: KubernetesMesh, pods: WorkloadPods, needs: Collection[ClusterNeed]) -> list[str]:
-    """Of a mesh that runs."""
+    """Return the reasons why the needed faults cannot be injected into a workload that is already running."""
     workload = await pods.workload()
     if workload is None:
         return [pods.missing]
@@ -98,7 +104,10 @@ async def mesh_lacks(api: KubeApi, mesh: KubernetesMesh, pods: WorkloadPods, nee
 
 
 def _trials(mesh: KubernetesMesh, needs: Collection[ClusterNeed]) -> Iterator[tuple[str, str, Object]]:
-    """Webhooks and policies may refuse what roles allow. These would hit nobody even if they were created."""
+    """Yield the description, API path and body of a harmless object for each needed fault, for a dry run.
+
+    Webhooks and policies may reject what roles allow. These objects would affect no pod even if they were created.
+    """
     metadata, nobody = (
         {"name": "meshkit-chaos-trial"},
         {"duration": "1s", **selecting(mesh.namespace, ["meshkit-chaos-nobody"])},
@@ -114,7 +123,7 @@ def _trials(mesh: KubernetesMesh, needs: Collection[ClusterNeed]) -> Iterator[tu
 
 
 def workload_lacks(workload: Object, mesh: KubernetesMesh, needs: Collection[ClusterNeed], *, count: int) -> Iterator[str]:
-    """Where it is not what the document says, or a fault would reach beyond its pods."""
+    """Yield each way in which a workload differs from the environment file, or lets a fault reach beyond its pods."""
     what = f"{mesh.workload_kind} {mesh.workload}"
     if (replicas := at(workload, "spec.replicas", 1)) != count:
         yield f"{what} has {replicas} replicas, but the blast radius was planned for {count}: check `count` under `members`"

@@ -1,7 +1,7 @@
-"""How members are spoken to: through the API server's proxy, by port-forward, or at their pods' own addresses.
+"""Connections to member pods: through the API server's proxy, by port-forward, or directly to the pod's address.
 
-``${member.host}`` is only a name, so that it stays the same when a pod is replaced; here it is led to the member's current pod.
-Any other host is asked as usual.
+``${member.host}`` is only a name, so that it stays the same when a pod is replaced. This module resolves it to the member's
+current pod. Any other host is contacted as usual.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ _REFUSAL_WITHIN_S: Final = 1.0
 
 
 class PodReach(FromHere):
-    """Connections to members. ``hosts``: whose name each host is."""
+    """Opens connections to member pods. ``hosts`` maps each host name to its member."""
 
     def __init__(
         self, connection: ApiConnection, mesh: KubernetesMesh, *, pods: WorkloadPods, hosts: Mapping[str, str]
@@ -45,10 +45,12 @@ class PodReach(FromHere):
 
     @cached_property
     def _by(self) -> ReachBy:
+        """How pods are reached: by proxy, by port-forward or directly."""
         return self._mesh.seen_from(inside=self._connection.context.inside).reach
 
     @property
     def direct(self) -> bool:
+        """Whether pods are reached at their own addresses, without the API server."""
         return self._by == "direct"
 
     async def connect(self, host: str, port: int) -> Streams:
@@ -61,11 +63,15 @@ class PodReach(FromHere):
         return await self._forwarder.connect(self._namespace, pod.name, port)
 
     def note_tunnel(self, host: str, port: int) -> None:
-        """An open tunnel goes silent when its kubelet stalls. Opening another one shows whether it has."""
+        """Register a way to test the port-forward to a host, so that a stalled tunnel is not blamed on the member.
+
+        An open tunnel goes silent when its kubelet stalls. Opening another tunnel shows whether that has happened.
+        """
         if self.tunnels(host) and (pod := self._pods.last.get(self._hosts[host.lower()])) is not None:
             through_relay(f"the port-forward to {pod.name}", lambda: self._forwarder.ping(self._namespace, pod.name, port))
 
     async def _pod(self, host: str) -> MemberPod:
+        """Return the pod of the member with this host name. Raises ConnectionError if there is no pod with an address."""
         member = self._hosts[host.lower()]
         pod = self._pods.last.get(member)
         if pod is None or not pod.address:
@@ -82,10 +88,14 @@ class PodReach(FromHere):
         return pod
 
     def tunnels(self, host: str) -> bool:
+        """Return whether TCP connections to this host go through a port-forward."""
         return not self.direct and host.lower() in self._hosts
 
     def proxies(self, request: httpx2.Request) -> bool:
-        """The proxy shows no certificate and checks none, and keeps ``Authorization`` and ``Host`` for itself."""
+        """Return whether a request can go through the API server's proxy.
+
+        The proxy neither presents nor verifies certificates, and does not forward ``Authorization`` or ``Host``.
+        """
         url, headers = request.url, request.headers
         plain = url.scheme == "http" and "authorization" not in headers and headers.get("host") == url.netloc.decode()
         return self._by == "proxy" and url.host in self._hosts and plain and request.method in {"GET", "HEAD", "POST"}
@@ -103,7 +113,10 @@ class PodReach(FromHere):
 
 
 class Knocking(FromHere):
-    """For a check that only connects. A tunnel opens even where nobody listens, so its refusal is given time to come."""
+    """A connector for TCP checks that only test whether a port is open.
+
+    A port-forward opens even if nothing listens, so this connector waits briefly for the connection to be refused.
+    """
 
     def __init__(self, reach: PodReach, timeout: Duration) -> None:
         self._reach, self._patience_s = reach, min(timeout.seconds / 3, _REFUSAL_WITHIN_S)
@@ -117,6 +130,8 @@ class Knocking(FromHere):
 
 
 class _PodTransport(httpx2.AsyncBaseTransport):
+    """An HTTP transport that sends each request through the API server's proxy if possible, or else over TCP."""
+
     def __init__(self, reach: PodReach, connecting: httpx2.AsyncClient) -> None:
         self._reach, self._connecting = reach, connecting
 
@@ -131,5 +146,6 @@ class _PodTransport(httpx2.AsyncBaseTransport):
 
 
 def pod_client(reach: PodReach, tls: TlsFiles | None, folder: Path) -> httpx2.AsyncClient:
+    """Return an HTTP client that routes members' host names to their pods."""
     transport = _PodTransport(reach, member_client(tls, folder, connect=reach.connect))
     return httpx2.AsyncClient(transport=transport, trust_env=False, timeout=30)

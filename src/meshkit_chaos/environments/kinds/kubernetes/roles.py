@@ -1,7 +1,8 @@
-"""The smallest roles for some rights, and admission policies for what a role cannot say.
+"""Generates least-privilege RBAC roles, and admission policies for the restrictions that a role cannot express.
 
-Chaos Mesh acts as itself, so whoever may create its objects in one namespace reaches pods in all. Whoever may create a pod with
-``hostPID`` could make it any pod. And a role for namespaces that do not exist yet holds in every namespace.
+Chaos Mesh acts with its own rights, so a user who may create its objects in one namespace can reach pods in all namespaces. A
+user who may create a pod with ``hostPID`` could run anything in it. A role for namespaces that do not exist yet applies in
+every namespace.
 """
 
 from __future__ import annotations
@@ -37,7 +38,11 @@ _OF_FAULTS: Final = {
 def access_documents(
     mesh: KubernetesMesh, needs: Collection[ClusterNeed], *, account: tuple[str, str], more: Iterable[AccessRight] = ()
 ) -> list[Object]:
-    """``account``: the namespace and name of a service account. Policies come first: no right is ever there without them."""
+    """Return the admission policies, service account, roles and bindings that grant the needed rights.
+
+    ``account`` is the namespace and name of the service account. The policies come first, so that no right ever exists without
+    them.
+    """
     home, name = account
     title = f"{name}.{home}.{mesh.namespace or 'deployed'}.{mesh.workload}"
     documents = []
@@ -68,7 +73,7 @@ def _rules(rights: Iterable[AccessRight]) -> list[Object]:
 
 
 def _policies(mesh: KubernetesMesh, needs: Collection[ClusterNeed]) -> Iterator[tuple[str, Object, Mapping[str, str]]]:
-    """Of each: the end of its name, which requests it is about, and what it demands of them."""
+    """Yield the name suffix, resource rule and CEL validations of each admission policy that is needed."""
     if any(need in needs for need in OF_CHAOS_MESH):
         yield "faults", {"apiGroups": [POD_CHAOS.group], "resources": ["*"], "operations": ["CREATE", "UPDATE"]}, _OF_FAULTS
     if (ClusterNeed.PAUSE in needs or ClusterNeed.METERING in needs) and mesh.pause_helper is not None:
@@ -86,7 +91,7 @@ def _policies(mesh: KubernetesMesh, needs: Collection[ClusterNeed]) -> Iterator[
 
 
 def _of_helpers(image: str, needs: Collection[ClusterNeed]) -> dict[str, str]:
-    """A pod must be exactly the helper that measures, or exactly the helper that pauses."""
+    """Return CEL validations, by error message, that admit only the exact measuring or pausing helper pod."""
     if ClusterNeed.METERING not in needs:
         return _of_pause_helper(image)
     meter = _is_meter(image)
@@ -98,6 +103,7 @@ def _of_helpers(image: str, needs: Collection[ClusterNeed]) -> dict[str, str]:
 
 
 def _is_meter(image: str) -> str:
+    """Return a CEL expression that is true only for the helper pod that reads cgroup counters."""
     command = json.dumps(["sh", "-c", METER_SCRIPT])
     return (
         "!has(object.spec.hostPID) && !has(object.spec.hostNetwork) && !has(object.spec.initContainers) "
@@ -111,6 +117,7 @@ def _is_meter(image: str) -> str:
 
 
 def _of_pause_helper(image: str) -> dict[str, str]:
+    """Return CEL validations, by error message, that admit only the helper pod that pauses members."""
     command = json.dumps(["sh", "-c", SCRIPT])
     return {
         "only the helper pods of this version are allowed; after an upgrade, apply `meshkit-chaos env rbac` again": (
@@ -126,6 +133,7 @@ def _of_pause_helper(image: str) -> dict[str, str]:
 
 
 def _policy(name: str, rule: Object, demands: Mapping[str, str], *, user: str) -> list[Object]:
+    """Return a ValidatingAdmissionPolicy and its binding, which enforce the validations for one user."""
     policy = {
         "failurePolicy": "Fail",
         "matchConstraints": {"resourceRules": [{**rule, "apiVersions": ["*"]}]},
@@ -140,7 +148,10 @@ def _policy(name: str, rule: Object, demands: Mapping[str, str], *, user: str) -
 
 
 def right_to_create(manifest: Object) -> AccessRight:
-    """Without a cluster to ask, the resource's name is the plural that Kubernetes' own tools guess."""
+    """Return the RBAC right that is needed to create a manifest's object.
+
+    There is no cluster to query, so the resource name is the plural that Kubernetes' own tools would guess.
+    """
     kind = manifest["kind"].lower()
     if kind.endswith("y") and kind[-2:-1] not in "aeiou":
         plural = f"{kind[:-1]}ies"

@@ -1,4 +1,4 @@
-"""When a member's pod started again: with its first container, which may be an init container."""
+"""Estimates when a member's pod restarted, which is when its first container or init container started."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _REPORTED_WITHIN_NS: Final = 3 * _SECOND
 
 
 class PodStarts:
-    """Each start lies from ``earliest`` to ``latest``, in monotonic ns."""
+    """Tracks when members restarted. Each start lies between ``earliest`` and ``latest``, in monotonic nanoseconds."""
 
     def __init__(self, clock: Clock) -> None:
         self.earliest: dict[str, int] = {}
@@ -25,17 +25,20 @@ class PodStarts:
         self._ending_since: dict[str, int] = {}
 
     def ending(self, member: str, pod: MemberPod | None) -> None:
-        """The member is about to be killed or stopped."""
+        """Record that a member is about to be killed or stopped."""
         self._ended[member] = pod.uid if pod is not None else ""
         self._ending_since[member] = self._clock.monotonic_ns()
 
     def expect(self, member: str) -> None:
-        """The member is about to be started."""
+        """Clear a member's previous start time, because the member is about to be started."""
         self.earliest.pop(member, None)
         self.latest.pop(member, None)
 
     def has_started(self, member: str, pod: MemberPod | None) -> bool:
-        """Take note of the start once the pod shows it. In a pod that was not replaced, only the member's container counts."""
+        """Return whether the pod shows that the member has started, and record the start time if so.
+
+        In a pod that was not replaced, only the member's own container counts.
+        """
         if pod is None:
             return False
         containers = [pod.status] if pod.running else []

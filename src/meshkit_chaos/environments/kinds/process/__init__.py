@@ -1,1 +1,1 @@
-"""Members that are processes of this machine: its levers, and how it is opened."""
+"""The ``process`` environment kind, whose members are processes on this machine."""

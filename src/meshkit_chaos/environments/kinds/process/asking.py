@@ -1,6 +1,6 @@
-"""Checks of members that are local processes: from inside a member's own network, or from where a client of the mesh is.
+"""Run checks and commands for local members, from inside a member's network or from a client's.
 
-Takes checks with their templates still open; gives results without any secret. On loopback everybody is in one place.
+Templates are filled in, and secrets are redacted from results. On loopback, all locations are the same.
 """
 
 from __future__ import annotations
@@ -24,7 +24,10 @@ from meshkit_chaos.slo import Check, CheckResult, Duration, HttpCheck
 
 
 class Asking:
-    """Of the environment whose data lies in ``data``. ``lab`` is there once the members' network is."""
+    """A runner of checks and commands for the local members whose data directory is ``data``.
+
+    ``lab`` is set once the members' isolated network exists.
+    """
 
     def __init__(
         self, description: EnvironmentDescription, data: Path, *, marker: str, secrets: Secrets, may_run: Allowed
@@ -37,14 +40,15 @@ class Asking:
 
     @property
     def client(self) -> httpx2.AsyncClient:
-        """How members are seen over HTTP."""
+        """The HTTP client through which members are observed."""
         return self._from_here.seeing
 
     async def connect(self, host: str, port: int) -> Streams:
+        """Open a TCP connection to a member's address, through the isolated network if there is one."""
         return await (FROM_HERE if self.lab is None else self.lab).connect(host, port)
 
     def inside(self, member: str) -> Reach:
-        """The member's own network, behind all its links."""
+        """Return the network location inside a member's namespace, behind all its links, or the host if there is none."""
         return FROM_HERE if self.lab is None else FromInside(self.lab, member)
 
     async def ask(
@@ -57,9 +61,10 @@ class Asking:
         place: str = "",
         closely: bool = True,
     ) -> CheckResult:
-        """``values`` fill its templates; ``place``: the client from whose place it is asked.
+        """Run a check against a member, with its templates filled from ``values``.
 
-        ``closely``: as a client that looks at the member's certificate.
+        ``origin`` names the client from whose network the check is sent. If ``verify`` is true, the member's certificate is
+        verified as a real client would.
         """
         reach, clients = self.inside(member), self._from_here
         if place and self.lab is not None:
@@ -79,7 +84,7 @@ class Asking:
         )
 
     async def operate(self, spec: MemberSpec, argv: tuple[str, ...], *, what: str, within: Duration, ledger: Ledger) -> Ended:
-        """Run a command about a member that the operator allowed, from inside its network. It bears the marker, too."""
+        """Run an allowed command for a member from inside its network, tagged with the environment's marker."""
         runner = Runner.beside(
             self._description.path, secrets=self._secrets, may_run=self.may_run, reach=self.inside(spec.name)
         )

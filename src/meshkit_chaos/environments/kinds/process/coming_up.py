@@ -1,8 +1,8 @@
-"""The order in which a mesh comes up: what it needs, then its members, and once they are ready, its clients.
+"""Start an environment in order: dependencies, then members, then clients once the members are ready.
 
-Dependencies and clients come in the order of the document, each dependency once the one before is ready.
-Takes how one of them is started and waited for. Some members get ready only through a client, which forms their cluster or is
-their store: after a third of the members' time, clients start in any case. Raises EnvironmentProblem for one that fails.
+Dependencies and clients start in the order of the environment file, each dependency after the previous one is ready. Some
+members become ready only through a client that forms their cluster or is their store, so clients start anyway after a third of
+the members' timeout. Raises EnvironmentProblem if any of them fails.
 """
 
 from __future__ import annotations
@@ -18,14 +18,14 @@ from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.slo import Duration
 
 _SHARE_ALONE: Final = 3
-"""Members have one part in so many of their time before clients start."""
+"""Members get one part in this many of their timeout before clients start."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StartSteps:
-    """What an environment does with one of its members or clients.
+    """The callbacks with which an environment starts a member, client or dependency, and waits for it.
 
-    ``until_ready`` is told how much of the time is spent already. ``until_done`` waits for the end of a client that is to end.
+    ``until_ready`` receives the part of the timeout that is already spent. ``until_done`` waits for a one-off client to exit.
     """
 
     start: Callable[[MemberSpec], Awaitable[None]]
@@ -35,7 +35,10 @@ class StartSteps:
 
 
 async def come_up(specs: Sequence[MemberSpec], steps: StartSteps, *, within: Duration) -> None:
-    """``within``: the time that members have to get ready."""
+    """Start dependencies, members and clients in that order, and wait until all are ready.
+
+    ``within`` is the time that members have to become ready.
+    """
     for dependency in (spec for spec in specs if spec.dependency):
         await steps.start(dependency)
         await steps.until_ready(dependency, NO_TIME)
@@ -47,14 +50,17 @@ async def come_up(specs: Sequence[MemberSpec], steps: StartSteps, *, within: Dur
         if client.once:
             await steps.until_done(client)
     for member in members:
-        if clients and steps.ended(member.name):  # for want of a client, it may be
+        if clients and steps.ended(member.name):  # it may have exited for lack of a client
             await steps.start(member)
     everyone = [*((member, spent) for member in members), *((client, NO_TIME) for client in clients)]
     await asyncio.gather(*(steps.until_ready(spec, of_its_time) for spec, of_its_time in everyone))
 
 
 async def _alone(members: Sequence[MemberSpec], steps: StartSteps, patience: Duration) -> Duration:
-    """Wait until all are ready, one has failed, or their time alone is over; how much of their time that took for sure."""
+    """Wait until all members are ready, one has failed, or ``head_start`` has passed.
+
+    Returns the time that certainly counts against their timeout: ``head_start`` if it passed, and otherwise zero.
+    """
     waiting = [asyncio.ensure_future(steps.until_ready(member, NO_TIME)) for member in members]
     try:
         _, late = await asyncio.wait(waiting, timeout=patience.seconds, return_when=asyncio.FIRST_EXCEPTION)

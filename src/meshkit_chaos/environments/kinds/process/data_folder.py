@@ -1,7 +1,7 @@
-"""The folder in which members of a deployed environment keep their data: made once, removed by whoever knows its marker.
+"""Create and remove the directory in which the members of a deployed environment keep their data.
 
-Takes its path and the environment's marker. Refuses to make one where something is, and to remove one that another made. Either
-can be broken off by a kill at any instant; the next removal still knows what is left for what it is, and finishes.
+An existing path is never reused, and a directory without the environment's marker is never removed. Both operations may be
+killed at any point: the next removal still recognises what is left, and finishes.
 """
 
 from __future__ import annotations
@@ -18,12 +18,12 @@ from meshkit_chaos.environments.kinds.process.own_disk import has_disk, let_go_o
 from meshkit_chaos.errors import CannotRun
 
 Owner = tuple[int, int]
-"""User and group."""
+"""A user id and a group id."""
 _MARK_FILE: Final = ".meshkit-chaos-marker"
 
 
 def make_data(data: Path, marker: str) -> None:
-    """Raises CannotRun where it cannot be made."""
+    """Create an environment's data directory with its marker file. Raises CannotRun on failure."""
     try:
         data.mkdir(mode=0o700)
         (data / _MARK_FILE).write_text(marker, encoding="ascii")
@@ -33,9 +33,10 @@ def make_data(data: Path, marker: str) -> None:
 
 
 def make_member_folder(folder: Path, files: Mapping[str, str], *, disk: int = 0, owner: Owner | None = None) -> None:
-    """Make one member's folder with its files, by their paths below it. One that was there before finds all as it left it.
+    """Create a member's directory with its initial files, given by relative path. An existing one is left unchanged.
 
-    ``disk``: it is on a file system of its own, of so many bytes. ``owner``: whose it all is, where that is another user.
+    If ``disk`` is not 0, the directory is a dedicated file system of that many bytes. ``owner`` is set if the member runs as
+    another user.
     """
     if has_disk(folder) if disk else folder.exists():
         return
@@ -48,7 +49,7 @@ def make_member_folder(folder: Path, files: Mapping[str, str], *, disk: int = 0,
 
 
 def renew_member_folder(folder: Path, files: Mapping[str, str], *, keep: str, owner: Owner | None = None) -> None:
-    """Forget all that the member wrote, but for the file named ``keep``: it is as one that never ran. Raises OSError."""
+    """Reset a member's directory to its initial files, keeping only the file named ``keep``. Raises OSError."""
     folder.mkdir(mode=0o700, exist_ok=True)
     for entry in list(folder.iterdir()):
         if entry.name != keep:
@@ -58,7 +59,10 @@ def renew_member_folder(folder: Path, files: Mapping[str, str], *, keep: str, ow
 
 
 def open_log(path: Path, *, owner: Owner | None = None) -> BinaryIO:
-    """To add to it. In a folder that is another user's, what that one put in its place is not written to. Raises OSError."""
+    """Open a member's log for appending. Raises OSError.
+
+    If the directory belongs to another user, a link or other file that this user put in the log's place is rejected.
+    """
     if owner is None:
         return path.open("ab")
     flags = os.O_WRONLY | os.O_APPEND | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
@@ -76,7 +80,7 @@ def open_log(path: Path, *, owner: Owner | None = None) -> BinaryIO:
 
 
 def _hand_over(folder: Path, owner: Owner | None) -> None:
-    """All that is in it belongs to its user, who may pass through the folder above."""
+    """Give a directory tree to ``owner``, and let that user traverse the environment's directories above it."""
     if owner is None:
         return
     for parent in _up_to_data(folder):
@@ -88,7 +92,7 @@ def _hand_over(folder: Path, owner: Owner | None) -> None:
 
 
 def _up_to_data(folder: Path) -> tuple[Path, ...]:
-    """The folders above it that are the environment's own."""
+    """Return the ancestors of a member's directory, up to and including the environment's data directory."""
     above = folder.parents[:2]
     ours = next((number for number, parent in enumerate(above, start=1) if (parent / _MARK_FILE).is_file()), 0)
     return tuple(above[:ours])
@@ -103,7 +107,7 @@ def _write(folder: Path, files: Mapping[str, str]) -> None:
 
 
 def remove_data(data: Path, marker: str) -> tuple[str, ...]:
-    """Remove it with all that is in it, its mark last; what is left, in words."""
+    """Remove an environment's data directory, its marker file last, and return a description of each leftover."""
     mark = data / _MARK_FILE
     try:
         if data.is_symlink() or not _made(data, marker):
@@ -122,7 +126,10 @@ def remove_data(data: Path, marker: str) -> tuple[str, ...]:
 
 
 def _made(data: Path, marker: str) -> bool:
-    """Whether it was made under this marker. Where making or removing was killed, at most an empty mark is left."""
+    """Return whether a data directory was created with this marker.
+
+    A directory with at most an empty marker file also counts, because an interrupted creation or removal leaves that.
+    """
     mark = data / _MARK_FILE
     text = mark.read_text(encoding="ascii", errors="replace") if mark.is_file() else ""
     return text == marker or (not text and all(entry == mark for entry in data.iterdir()))

@@ -1,4 +1,4 @@
-"""How local processes are deployed, opened and swept away, and what they need of this machine."""
+"""The driver that deploys, opens and cleans up environments of local processes, and checks what they need."""
 
 from __future__ import annotations
 
@@ -24,7 +24,10 @@ _KILL_WITHIN_S: Final = 2.0
 
 
 class ProcessDriver(Driver):
-    """Members are found by the marker in their process environment, so they can be ended without any state."""
+    """The driver for members that are local processes.
+
+    Members are found by the marker in their process environment, so they can be killed without any saved state.
+    """
 
     local = True
 
@@ -47,7 +50,7 @@ class ProcessDriver(Driver):
         kill_all(marker, within_s=_KILL_WITHIN_S)
 
     async def sweep(self, description: EnvironmentDescription, *, marker: str, data: str) -> tuple[str, ...]:
-        """A folder that the journal names is removed only if its name bears the marker."""
+        """Tear down a deployment without its state. The data directory is removed only if its name contains the marker."""
         if Path(data).name != f"{DATA_PREFIX}{marker}":
             return tuple(f"process {one.pid} ({one.member}) is still running" for one in find_marked(marker))
         environment = ProcessEnvironment(marker=marker, data=data, description=description)
@@ -63,7 +66,7 @@ class ProcessDriver(Driver):
             refuse_where_impossible(description.network)
 
     def obstacles(self, description: EnvironmentDescription) -> Iterator[str]:
-        """Only netem is tried: it is the one backend that many kernels do not have."""
+        """Yield why the isolated network is impossible here. Only netem is tested, as the backend that many kernels lack."""
         if description.network is not None and description.network.backend == "netem":
             try:
                 self.refuse_impossible(description)
@@ -74,7 +77,7 @@ class ProcessDriver(Driver):
         return lacking_for(plan)
 
     def needs_own_client(self, description: EnvironmentDescription) -> bool:
-        """Addresses of their own network mean nothing to this machine, and it does not trust the run's certificates."""
+        """Return whether members have an isolated network, or run-issued certificates that this machine does not trust."""
         return description.network is not None or (description.certificates is not None and description.tls is None)
 
     def pid_finder(self, environment: Environment) -> Callable[[], list[int]]:

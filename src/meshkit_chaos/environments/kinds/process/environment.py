@@ -1,9 +1,9 @@
-"""Members as local processes: kill, start, pause and resume are signals. On loopback that needs no privilege.
+"""An environment whose members are local processes, which are killed, paused and resumed with signals.
 
-In a network of their own (``network:``), what one member sends to another can be shaped besides. Those who observe a member
-reach it from inside its own network.
+On loopback this needs no privileges. With an isolated network (``network:``), traffic between members can also be shaped, and
+each member is observed from inside its own network namespace.
 
-Everything spawned bears the environment's marker, so whoever comes later (watchdog, ``recover``) finds it without a record.
+Every spawned process has the environment's marker, so the watchdog and ``recover`` can find it without a record.
 """
 
 from __future__ import annotations
@@ -70,7 +70,7 @@ _STAYS_S: Final = 0.25
 
 
 class ProcessEnvironment:
-    """A mesh of local processes. ``planned`` for one that is to be deployed, ``load`` for one that was."""
+    """An environment of local processes. Use ``prepare`` for a new one, and ``load`` for one that was deployed."""
 
     def __init__(self, *, marker: str, data: str, description: EnvironmentDescription, may_run: Allowed = NOTHING) -> None:
         self.marker = marker
@@ -99,12 +99,15 @@ class ProcessEnvironment:
         given: Mapping[str, str],
         may_run: Allowed = NOTHING,
     ) -> ProcessEnvironment:
-        """Nothing is resolved, written or started before ``deploy``. ``may_run``: the commands that the operator allowed."""
+        """Create an environment that is not deployed yet. Nothing is resolved, written or started before ``deploy``.
+
+        ``overrides`` holds the ``--var`` values, and ``may_run`` the commands that the user allowed.
+        """
         data = str(Path(tempfile.gettempdir()) / f"{DATA_PREFIX}{marker}")
         environment = cls(marker=marker, data=data, description=description, may_run=may_run)
 
         def resolve() -> EnvironmentState:
-            from meshkit_chaos.environments.kinds.process.resolving import resolve_state  # noqa: PLC0415  # the watchdog never resolves
+            from meshkit_chaos.environments.kinds.process.resolving import resolve_state  # noqa: PLC0415  # the watchdog never needs it
 
             state = resolve_state(description, environment_id=environment_id, marker=marker, given=given, data=data)
             save_state(folder, state)
@@ -116,13 +119,13 @@ class ProcessEnvironment:
 
     @classmethod
     def load(cls, folder: Path) -> ProcessEnvironment | None:
-        """The environment whose state lies in ``folder``; None if none was ever deployed there. Raises EnvironmentProblem."""
+        """Open the environment whose state is in ``folder``, or return None if none was deployed. Raises EnvironmentProblem."""
         state = owned_state(folder)
         return cls.of(state) if state is not None else None
 
     @classmethod
     def of(cls, state: EnvironmentState) -> ProcessEnvironment:
-        """What was deployed earlier. Its own commands were allowed when it was."""
+        """Reopen a deployed environment from its state. Its own commands are allowed, as they were at deployment."""
         environment = cls(
             marker=state.marker,
             data=state.data,
@@ -133,6 +136,7 @@ class ProcessEnvironment:
         return environment
 
     def _adopt(self, state: EnvironmentState) -> None:
+        """Store the deployment's state, and derive the member specs and the isolated network from it."""
         self._state = state
         self._specs = self._processes.specs = {spec.name: spec for spec in state.members}
         self._lasting = {name: spec for name, spec in self._specs.items() if not spec.once}
@@ -146,14 +150,14 @@ class ProcessEnvironment:
 
     @property
     def state(self) -> EnvironmentState:
-        """What was deployed. Raises EnvironmentProblem where nothing was."""
+        """The state of the deployment. Raises EnvironmentProblem if nothing was deployed."""
         if self._state is None:
             raise EnvironmentProblem(f"environment {self._description.name} was not deployed")
         return self._state
 
     @property
     def same_boot(self) -> bool:
-        """Whether the machine is still in the boot in which the members were started."""
+        """Whether the machine has not rebooted since the members were started."""
         return self.state.boot == boot_id()
 
     def capabilities(self) -> Capabilities:
@@ -177,11 +181,15 @@ class ProcessEnvironment:
 
     @property
     def _time_of_members(self) -> Duration:
+        """The time that members have to become ready."""
         ready = self._description.ready
         return ready.within if ready is not None else usual(Ready.within)
 
     async def _members_that_stay(self) -> tuple[MemberUp, ...]:
-        """Where nothing says when they are ready, they must still be there after a moment. Raises EnvironmentProblem."""
+        """Return the members after deployment. Raises EnvironmentProblem if one has already exited.
+
+        Without a readiness check, members must still be running after a short wait.
+        """
         if self._description.ready is None:
             await asyncio.sleep(_STAYS_S)
         self._processes.refuse_hidden(self._lasting)
@@ -195,7 +203,7 @@ class ProcessEnvironment:
         return members
 
     def _place_binaries(self) -> None:
-        """Copy and verify those that somebody runs; what was found out of them becomes part of the state."""
+        """Copy and verify the binaries that members run, and save the verification results in the state."""
         used = {spec.binary for spec in self._specs.values()} - {""}
         if used and self._folder is not None:
             facts = {name: placed(self.state, name) for name in sorted(used)}
@@ -242,7 +250,10 @@ class ProcessEnvironment:
                 await self._join(spec)
 
     async def _join(self, spec: MemberSpec) -> None:
-        """Forgotten before it is added: one that is listed and not running can then be started as it is."""
+        """Add a member to the cluster and start it.
+
+        Its data is wiped before it is added, so a member that is listed but not running can simply be started.
+        """
         roster = self._roster(about=spec.name)
         if not await roster.has(spec.name):
             await self._forget(spec)
@@ -250,7 +261,7 @@ class ProcessEnvironment:
         await self._start(structs.replace(spec, env={**spec.env, **spec.joining}))
 
     async def _start(self, spec: MemberSpec) -> None:
-        """Launch the member unless it runs, and wait until it is ready."""
+        """Launch a member unless it is running, and wait until it is ready."""
         if spec.name in self._processes.running():
             await self._until_ready(spec)
             return
@@ -263,10 +274,12 @@ class ProcessEnvironment:
             await self._conditions.started(spec, ready=True)
 
     async def _signal(self, spec: MemberSpec, number: signal.Signals) -> None:
+        """Signal all processes of a member, lifting its throttles if they delay the effect."""
         async with self._conditions.yielding(spec, after_s=SIGNAL_PATIENCE_S):
             await self._processes.signal(spec.name, number)
 
     async def _forget(self, spec: MemberSpec) -> None:
+        """Kill a member and reset its directory to the initial files, keeping only its log."""
         await self._signal(spec, signal.SIGKILL)
         equipped = with_certificates(spec, self._description, Path(self.data_folder))
         files = {name: self.secrets.reveal(text) for name, text in equipped.files.items()}
@@ -275,7 +288,7 @@ class ProcessEnvironment:
         renew_member_folder(Path(spec.folder), files, keep=log_name(spec.name), owner=owner)
 
     def _roster(self, *, about: str = "") -> Roster:
-        """Those are asked who run and are not frozen, but not the one that it is ``about``."""
+        """Return a membership client that queries the running, unpaused members other than ``exclude``."""
 
         def up() -> tuple[str, ...]:
             running = self._processes.running()
@@ -284,7 +297,7 @@ class ProcessEnvironment:
         return Roster.of(self._description, self._specs, up=up, secrets=self.secrets, client=self._asking.client)
 
     async def _shape(self, call: Shape | Unshape) -> None:
-        """Where the switch is gone, so is every policy: there is nothing to lift."""
+        """Apply or lift a network policy. If the switch is gone, so are its policies, and there is nothing to lift."""
         if self._lab is None:
             raise EnvironmentProblem(
                 f"environment {self._description.name} has no isolated network, which network faults need",
@@ -294,7 +307,10 @@ class ProcessEnvironment:
             await self._lab.change(call)
 
     async def observe(self) -> dict[str, MemberState]:
-        """What is not found is down, unless it runs and may not be looked into: then that is a problem, never a state."""
+        """Return the state of every member. A member without processes is down.
+
+        Raises EnvironmentProblem if a member is running but cannot be inspected.
+        """
         in_force = await links_in_force(self._lab, lambda: SWITCH in self._processes.running())
         running = self._processes.running()
         self._processes.refuse_hidden(running.keys() ^ self._lasting.keys())
@@ -311,7 +327,10 @@ class ProcessEnvironment:
         return {name: structs.replace(state, conditions=under.get(name, {})) for name, state in seen.items()}
 
     async def observe_each(self) -> dict[str, MemberState | EnvironmentProblem]:
-        """Without what is in force on links, and without the mesh's own list: whatever is wrong there is no member's."""
+        """Return each member's state or error, without link policies or cluster membership.
+
+        A failure to read either of these does not belong to any one member.
+        """
         running = self._processes.running()
 
         def one(name: str) -> MemberState | EnvironmentProblem:
@@ -335,7 +354,7 @@ class ProcessEnvironment:
         *,
         closely: bool = True,
     ) -> CheckResult:
-        """``closely``: as a client that looks at the member's certificate."""
+        """Run a check against a member. If ``verify`` is true, its certificate is verified as a real client would."""
         return await self._asking.ask(member, check, timeout, values=self._specs[member].values, closely=closely)
 
     async def check_as(self, client: str, member: str, check: Check, timeout: Duration) -> CheckResult:  # noqa: ASYNC109  # as above
@@ -349,7 +368,10 @@ class ProcessEnvironment:
         self._asking.may_run |= more
 
     async def quiesce(self) -> tuple[str, ...]:
-        """Signals are done when they are sent: of a dead runner, only the operator's own commands may still act."""
+        """Kill the user-configured commands that a dead runner left running, and describe any that survive.
+
+        Signals take effect when they are sent, so nothing else can still be acting on the members.
+        """
         return await end_left_commands(Path(self.data_folder))
 
     def scrape_targets(self) -> dict[str, str]:
@@ -368,7 +390,10 @@ class ProcessEnvironment:
         self._processes.let_go()
 
     async def _spawn(self, spec: MemberSpec) -> None:
-        """Start it, and in a network of its own wait until it is the program, not what leads there."""
+        """Launch a member's process and apply its conditions.
+
+        In an isolated network, this waits until the launcher has exec'd the member's program.
+        """
         spec = self._conditions.equipped(spec)
         async with self._asking.inside(spec.name).way_in() as way:
             child = spawn(spec, marker=self.marker, secrets=self.secrets, binaries=self.state.binaries, way=way)
@@ -385,7 +410,10 @@ class ProcessEnvironment:
         await until_seen(lambda: member in self._processes.running() or self._processes.ended(member))
 
     async def _until_ready(self, spec: MemberSpec, spent: Duration = NO_TIME) -> None:
-        """``spent``: how much of its time is over already."""
+        """Wait until a member is ready, or merely visible if it has no readiness check.
+
+        ``spent`` is the part of its timeout that has already passed.
+        """
         ready = self._description.ready_of(spec.name)
         if ready is not None:
             ended = partial(self._processes.ended, spec.name) if not spec.once else lambda: False
@@ -396,6 +424,7 @@ class ProcessEnvironment:
             await until_seen(lambda: spec.name in self._processes.running() or self._processes.ended(spec.name))
 
     async def _until_done(self, spec: MemberSpec) -> None:
+        """Wait until a one-off client exits. Raises EnvironmentProblem if it fails or takes too long."""
         ready = self._description.ready_of(spec.name)
         within = ready.within if ready is not None else self._time_of_members
         await until_done(spec, self._processes.spawned[spec.name], within=within, redactor=self.secrets.redactor)

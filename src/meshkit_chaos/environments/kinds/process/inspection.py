@@ -1,4 +1,4 @@
-"""What ``/proc`` shows of one process: open files, memory mappings, user. A process that is gone shows nothing."""
+"""Read a process's open files, memory mappings and user from ``/proc``. A process that is gone gives empty results."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ class MemoryMapping:
 
 
 def proc_text(pid: int, name: str) -> str:
-    """A file below ``/proc/PID``; empty if it cannot be read."""
+    """Return the content of ``/proc/<pid>/<name>``, or an empty string if it is unreadable."""
     try:
         return Path(f"/proc/{pid}/{name}").read_text(encoding="utf-8", errors="replace")
     except OSError:
@@ -37,7 +37,7 @@ def mappings(pid: int) -> list[MemoryMapping]:
 
 
 def open_files(pid: int) -> dict[int, str]:
-    """By descriptor: a path, or a name such as ``socket:[INODE]``."""
+    """Return a process's open files by descriptor number, each as a path or a name such as ``socket:[INODE]``."""
     found: dict[int, str] = {}
     with contextlib.suppress(OSError), os.scandir(f"/proc/{pid}/fd") as entries:
         for entry in entries:
@@ -47,12 +47,12 @@ def open_files(pid: int) -> dict[int, str]:
 
 
 def status_numbers(pid: int, field: str) -> tuple[int, ...]:
-    """The numbers of one line of ``/proc/PID/status``, such as ``Uid``."""
+    """Return the numbers in one field of ``/proc/PID/status``, such as ``Uid``."""
     lines = (line.split() for line in proc_text(pid, "status").splitlines())
     return next((tuple(map(int, words[1:])) for words in lines if words[:1] == [f"{field}:"]), ())
 
 
 def stat_field(pid: int, number: int) -> int:
-    """A numeric field of ``/proc/PID/stat``, numbered as in proc(5); 0 if the process is gone."""
+    """Return a numeric field of ``/proc/PID/stat``, numbered as in proc(5), or 0 if the process is gone."""
     fields = proc_text(pid, "stat").rpartition(")")[2].split()
     return int(fields[number - 3]) if fields else 0

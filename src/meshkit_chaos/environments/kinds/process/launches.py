@@ -1,7 +1,7 @@
-"""What each member was last launched with, for the configuration digest of its fingerprint.
+"""Record the arguments that each member was last launched with, for the configuration digest of its fingerprint.
 
-A process's arguments in ``/proc`` do not show that: servers overwrite them with a title, wrappers exec other programs, and an
-interpreter puts its own words first. They count only for a process that somebody else started in the member's place.
+A process's arguments in ``/proc`` are unreliable: servers overwrite them with a title, wrappers exec other programs, and an
+interpreter puts its own arguments first. They are used only for a process that something else started in the member's place.
 """
 
 from __future__ import annotations
@@ -20,37 +20,42 @@ from meshkit_chaos.environments.processes import MarkedProcess
 _FOLDER: Final = ".launches"
 _SESSION: Final = 6
 _NOTE_SIZE: Final = 512
-"""A note is overwritten in place at a fixed size, so that a restart needs no free disk space."""
+"""A record is overwritten in place at a fixed size, so that a restart needs no free disk space."""
 
 
 class Launches:
-    """Notes in the environment's data folder: for each member, a digest and the sessions of the launch."""
+    """Files in the environment's data directory with the argument digest and session ids of each member's last launch."""
 
     def __init__(self, data: Path) -> None:
         self._folder = data / _FOLDER
 
     def record(self, member: str, argv: Sequence[str], *, pid: int) -> None:
-        """A member was launched as the leader of a new session."""
+        """Record the arguments of a member that was launched as the leader of a new session."""
         digest = hashlib.sha256(b"".join(os.fsencode(word) + b"\0" for word in argv)).hexdigest()
         self._write(member, [digest, str(pid)])
 
     def adopt(self, member: str, running: Iterable[MarkedProcess]) -> None:
-        """The launch has finished: these processes belong to it, even if a daemon has left the session."""
+        """Attribute these processes' sessions to a member's finished launch, since a daemon may have left the original one."""
         if known := self._read(member):
             self._write(member, [*known, *(str(stat_field(process.pid, _SESSION)) for process in running)])
 
     def configuration_digest(self, main: MarkedProcess) -> str:
+        """Return the digest of a member's launch arguments, or of the process's own if it is not from that launch."""
         known = self._read(main.member)
         return known[0] if str(stat_field(main.pid, _SESSION)) in known[1:] else processes.configuration_digest(main.pid)
 
     def _read(self, member: str) -> list[str]:
+        """Return a member's launch digest followed by its session ids, or an empty list if there is no record."""
         try:
             return (self._folder / member).read_text(encoding="ascii").split()
         except OSError:
             return []
 
     def _write(self, member: str, words: Iterable[str]) -> None:
-        """Without a note the process's own arguments are compared, which errs on the side of dirty."""
+        """Overwrite a member's launch record, ignoring errors.
+
+        Without a record, the process's own arguments are compared, which errs on the side of dirty.
+        """
         with contextlib.suppress(OSError):
             self._folder.mkdir(exist_ok=True, mode=0o700)
             descriptor = os.open(self._folder / member, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o600)

@@ -10,9 +10,9 @@ from meshkit_chaos.network.lab import Lab
 
 
 async def links_in_force(lab: Lab | None, switched: Callable[[], bool]) -> dict[str, dict[str, PacketCounts]]:
-    """The layers of each member; none where the switch is gone. Raises EnvironmentProblem where it is there and silent.
+    """Return the packet counts of each active network fault layer by member, or nothing if the switch is gone.
 
-    ``switched``: whether the switch runs.
+    Raises EnvironmentProblem if the switch is running but does not respond.
     """
     if lab is None or not switched():
         return {}

@@ -1,7 +1,7 @@
-"""The processes of an environment's members: which of them run, signals to them, and their end.
+"""List, signal and stop the processes of an environment's members.
 
-Takes what members were started as; looks at what is there, found by its marker, whoever started it. Refuses, with
-EnvironmentProblem, a member that runs and may not be looked into.
+Processes are found by their marker, whichever program started them. A member that is running but cannot be inspected raises
+EnvironmentProblem.
 """
 
 from __future__ import annotations
@@ -26,11 +26,14 @@ from meshkit_chaos.slo import Duration
 
 _SIGNAL_WITHIN_S: Final = 2.0
 _PART_WITHIN_S: Final = 1.0
-"""What a mesh that is taken down has to end by itself: time to let go of what lies outside its data folder."""
+"""How long members get to exit by themselves at teardown, and release resources outside the data directory."""
 
 
 class MemberProcesses:
-    """``specs``: the members, by name. ``spawned``: the newest child of ours for each, where we started it."""
+    """The processes of an environment's members, with operations to list, signal and stop them.
+
+    ``specs`` holds the members by name. ``spawned`` holds the newest child process of each member that this process started.
+    """
 
     def __init__(self, *, marker: str, data: str, secrets: Secrets) -> None:
         self.specs: Mapping[str, MemberSpec] = {}
@@ -40,20 +43,20 @@ class MemberProcesses:
         self._children: dict[int, subprocess.Popen[bytes]] = {}
 
     def add(self, child: subprocess.Popen[bytes], *, member: str = "") -> None:
-        """A process that we started; for a member, or to serve them all."""
+        """Track a child process that we started, for a member or, without ``member``, as a shared service."""
         self._children[child.pid] = child
         if member:
             self.spawned[member] = child
             self.launches.record(member, self._words(self.specs[member]), pid=child.pid)
 
     def adopt(self, members: Iterable[str]) -> None:
-        """These members have started: whatever they run now belongs to their launch."""
+        """Attribute the current processes of these newly started members to their launch records."""
         running = self.running()
         for member in members:
             self.launches.adopt(member, running.get(member, ()))
 
     def running(self) -> dict[str, tuple[MarkedProcess, ...]]:
-        """By member, the main process first."""
+        """Return each member's live processes, with the main process first."""
         for child in self._children.values():
             child.poll()
         found: dict[str, tuple[MarkedProcess, ...]] = {}
@@ -62,12 +65,15 @@ class MemberProcesses:
         return found
 
     def ended(self, member: str) -> bool:
-        """A child of ours has when it says so: just after exec its environment cannot be read, marker and all."""
+        """Return whether a member has no processes left.
+
+        Our own child is polled too, because its environment and marker are unreadable just after exec.
+        """
         spawned = self.spawned.get(member)
         return (spawned is None or spawned.poll() is not None) and member not in self.running()
 
     async def signal(self, member: str, number: signal.Signals) -> None:
-        """Signal all processes of a member and wait until the effect can be seen."""
+        """Signal all processes of a member and wait until the signal has taken effect. Raises EnvironmentProblem."""
         waited = 0.0
         while True:
             found = self.running().get(member, ())
@@ -86,18 +92,21 @@ class MemberProcesses:
             waited += 0.002
 
     async def stop(self, member: str, *, within: Duration) -> None:
-        """Ask it to end, and wait until it has."""
+        """Stop a member with SIGTERM and wait for it to exit. Raises EnvironmentProblem on timeout."""
         await stop(member, lambda: self.running().get(member, ()), within=within)
         self.refuse_hidden([member])
 
     async def end(self, member: str, *, within: Duration) -> None:
-        """Ask it to end, and kill it where it does not."""
+        """Stop a member with SIGTERM, and kill it if it does not exit in time."""
         with contextlib.suppress(EnvironmentProblem):
             await stop(member, lambda: self.running().get(member, ()), within=within)
         await self.signal(member, signal.SIGKILL)
 
     def refuse_hidden(self, names: Iterable[str]) -> None:
-        """Raises EnvironmentProblem for a member that could neither be observed nor be found again when its runner is dead."""
+        """Raise EnvironmentProblem if one of these members is running but its process cannot be inspected.
+
+        Such a member could be neither observed nor found again after the runner dies.
+        """
         for process in self._hidden(names):
             raise EnvironmentProblem(
                 f"member {process.member} is running (pid {process.pid}), but this user cannot inspect its process, so the "
@@ -107,7 +116,7 @@ class MemberProcesses:
             )
 
     def end_all(self) -> tuple[str, ...]:
-        """Ask the members, then kill whatever bears the marker; what is left, in words."""
+        """Stop the members gracefully, kill everything else with the marker, and return a description of each leftover."""
         self.shared_memory.note_mapped(process.pid for process in self._of_members())
         ask_all(self._of_members, within_s=_PART_WITHIN_S)
         left = processes.kill_all(self._marker, within_s=_SIGNAL_WITHIN_S)
@@ -119,16 +128,17 @@ class MemberProcesses:
         return (*running, *self.shared_memory.remove_orphans())
 
     def let_go(self) -> None:
-        """They may outlive us: that is no reason for a complaint."""
+        """Stop tracking child processes, which may outlive this process, so that ``Popen`` does not warn about them."""
         for child in self._children.values():
             child.poll()
             child.returncode = child.returncode if child.returncode is not None else 0
 
     def _of_members(self) -> list[MarkedProcess]:
+        """Return the live processes of all members, without helpers such as the network switch."""
         return [process for name, found in self.running().items() if name in self.specs for process in found]
 
     def _hidden(self, names: Iterable[str]) -> tuple[MarkedProcess, ...]:
-        """Those members among them whose processes run and may not be looked into."""
+        """Return the running processes of these members that cannot be inspected."""
         specs = {name: self.specs[name] for name in names if name in self.specs}
         if not specs:
             return ()
@@ -137,7 +147,7 @@ class MemberProcesses:
         return processes.find_hidden(words, data=self._data, children=children)
 
     def _words(self, spec: MemberSpec) -> tuple[str, ...]:
-        """As it was started; as far as can be told, where a secret is not there any more."""
+        """Return the arguments that a member was started with, with secrets filled in if they are still available."""
         try:
             return tuple(self._secrets.reveal(text) for text in spec.argv)
         except EnvironmentProblem:

@@ -1,7 +1,6 @@
-"""The binaries of an environment as its members: copied and verified at deployment, executed exactly as they were verified.
+"""Copy and verify an environment's binaries at deployment, and execute exactly the copies that were verified.
 
-Takes the state that was resolved; gives what was found out about each copy, and how a member's program is to be executed.
-Refuses a binary that is not what the environment demands, and a copy that is no longer what was verified.
+A binary that does not meet the environment's requirements is rejected, as is a copy that changed after verification.
 """
 
 from __future__ import annotations
@@ -24,7 +23,7 @@ from meshkit_chaos.native.verify import host_platform
 
 @dataclass(frozen=True, slots=True)
 class ExecutedProgram:
-    """What is executed: by ``path`` where it is not the first argument, with descriptors that must be open for it."""
+    """The file to execute for a member: a ``path`` if it differs from ``argv[0]``, and the descriptors that must stay open."""
 
     path: str | None = None
     descriptors: tuple[int, ...] = ()
@@ -34,7 +33,7 @@ _AS_NAMED: Final = ExecutedProgram()
 
 
 def placed(state: EnvironmentState, name: str) -> BinaryFacts:
-    """Copy one binary into the data folder and verify the copy. Raises EnvironmentProblem."""
+    """Copy one binary into the data directory and verify the copy. Raises EnvironmentProblem."""
     binary = state.description.binaries[name]
     folder = Path(state.description.path).parent
     values = next(spec.values for spec in state.members if spec.binary == name)
@@ -51,7 +50,10 @@ def placed(state: EnvironmentState, name: str) -> BinaryFacts:
 
 @contextlib.contextmanager
 def opened_program(spec: MemberSpec, binaries: Mapping[str, BinaryFacts]) -> Iterator[ExecutedProgram]:
-    """How a member is executed: a binary through the very descriptor that was hashed. Raises EnvironmentProblem."""
+    """Yield the program to execute for a member. Raises EnvironmentProblem.
+
+    A verified binary is executed through the same descriptor that was hashed.
+    """
     if not spec.binary:
         yield _AS_NAMED
         return
@@ -66,10 +68,10 @@ def opened_program(spec: MemberSpec, binaries: Mapping[str, BinaryFacts]) -> Ite
 
 
 def refuse_other_binaries(members: Iterable[MemberUp]) -> None:
-    """Look once more, at the running processes, whether they are what was verified. Raises EnvironmentProblem."""
+    """Raise EnvironmentProblem if a member's process runs a binary other than the verified one."""
     for member in members:
         if member.executable is None or member.executable.binary_class == "script":
-            continue  # the process of a script is its interpreter, which read it through the descriptor that was hashed
+            continue  # its process is the interpreter, which read the hashed descriptor
         if member.pid and member.binary_digest != member.executable.digest:
             raise EnvironmentProblem(
                 f"member {member.name} runs a binary with SHA-256 {member.binary_digest or 'unknown'}, but the verified "

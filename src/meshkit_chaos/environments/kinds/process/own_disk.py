@@ -1,7 +1,6 @@
-"""A file system of a member's own for its data: small, so that it can be filled without harm to the machine's disk.
+"""A small loop-mounted file system for a member's data, which can be filled without harming the machine's disk.
 
-It lies in a file beside the member's folder, which takes only what is truly written. Whoever removes the environment's data
-folder lets go of it.
+It is backed by a sparse file next to the member's directory, and is unmounted when the environment's data directory is removed.
 """
 
 from __future__ import annotations
@@ -20,16 +19,16 @@ _LOOP: Final = Path("/dev/loop-control")
 _MOUNTS: Final = Path("/proc/self/mountinfo")
 _PATH: Final = f"{os.defpath}:/usr/sbin:/sbin"
 _MAKE: Final = ("mkfs.ext4", "-q", "-F", "-m", "0", "-b", "4096", "-i", "16384", "-O", "^has_journal")
-"""No journal: what a member writes is then written by the member itself, and counts as its own."""
+"""The file system has no journal, so the member performs its own writes and they are accounted to it."""
 _MOUNT: Final = ("mount", "-t", "ext4", "-o", "loop,nosuid,nodev,noinit_itable")
 _DETACH: Final = 2
 _ESCAPED: Final = re.compile(rb"\\([0-7]{3})")
-"""How the kernel writes blanks in paths."""
+"""The octal escape that the kernel uses for whitespace in mount paths."""
 _WITHIN_S: Final = 30.0
 
 
 def lacking_for_disks() -> str:
-    """Why members cannot have disks of their own here; empty where they can."""
+    """Return why members cannot have dedicated disks on this machine, or an empty string if they can."""
     missing = [name for name in (_MAKE[0], _MOUNT[0]) if shutil.which(name, path=_PATH) is None]
     if missing:
         return f"{' and '.join(missing)} cannot be found; install e2fsprogs and mount"
@@ -39,7 +38,7 @@ def lacking_for_disks() -> str:
 
 
 def make_disk(folder: Path, size: int) -> None:
-    """Mount one of so many bytes at a folder that it makes. Raises CannotRun."""
+    """Create a directory and mount a new ext4 file system of ``size`` bytes on it. Raises CannotRun."""
     image = folder.with_name(f"{folder.name}.image")
     folder.mkdir(mode=0o700, parents=True, exist_ok=True)
     with image.open("wb") as file:
@@ -59,11 +58,12 @@ def make_disk(folder: Path, size: int) -> None:
 
 
 def has_disk(folder: Path) -> bool:
+    """Return whether a member's directory is a dedicated disk, that is, a mount point."""
     return folder.is_mount()
 
 
 def let_go_of_disks(below: Path) -> None:
-    """Unmount all that is mounted below a folder. Raises OSError."""
+    """Unmount every file system below a directory. Raises OSError."""
     libc = ctypes.CDLL(None, use_errno=True)
     for place in mounted_below(below):
         if libc.umount2(os.fsencode(place), _DETACH) != 0:
@@ -72,7 +72,7 @@ def let_go_of_disks(below: Path) -> None:
 
 
 def mounted_below(folder: Path) -> tuple[Path, ...]:
-    """The newest first, so that what lies in another one comes before it."""
+    """Return the mount points below a directory, newest first so that nested mounts precede their parents."""
     lines = _MOUNTS.read_bytes().splitlines() if _MOUNTS.exists() else []
     places = (Path(os.fsdecode(_ESCAPED.sub(_byte, line.split(b" ")[4]))) for line in lines)
     return tuple(place for place in places if place != folder and place.is_relative_to(folder))[::-1]

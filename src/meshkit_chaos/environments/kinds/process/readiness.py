@@ -1,7 +1,6 @@
-"""Wait until a member that was started is ready, or can at least be seen, or until a client has done its work.
+"""Wait until a started member is ready or at least visible, or until a one-off client has finished.
 
-Takes the member, when it is ready, and how it is asked; gives nothing. Raises EnvironmentProblem, with the member's last words,
-where it ends before or takes too long.
+If the member exits early or takes too long, EnvironmentProblem is raised with the end of its log.
 """
 
 from __future__ import annotations
@@ -28,7 +27,10 @@ Ask = Callable[[str, Check, Duration], Awaitable[CheckResult]]
 async def until_ready(
     spec: MemberSpec, ready: Ready, *, ask: Ask, ended: Callable[[], bool], redactor: Redactor, spent: Duration = NO_TIME
 ) -> None:
-    """``ended``: whether the member has. ``spent``: how much of its time is over already."""
+    """Poll a member's readiness check until it passes. Raises EnvironmentProblem if the member exits or times out.
+
+    ``spent`` is the part of the timeout that has already passed.
+    """
     last = CheckResult(False, "it has not been checked yet")
     try:
         async with asyncio.timeout(ready.within.seconds - spent.seconds):
@@ -47,7 +49,10 @@ async def until_ready(
 
 
 async def until_seen(seen: Callable[[], bool]) -> None:
-    """Where nothing says when it is ready, it is up once its process can be told by its marker, just after exec."""
+    """Wait up to a second for a new process to become visible by its marker, which happens just after exec.
+
+    This stands in for readiness when a member has no readiness check.
+    """
     for _ in range(_SEEN_LOOKS):
         if seen():
             return
@@ -55,10 +60,10 @@ async def until_seen(seen: Callable[[], bool]) -> None:
 
 
 async def until_done(spec: MemberSpec, child: subprocess.Popen[bytes], *, within: Duration, redactor: Redactor) -> None:
-    """Wait for a client that ends by itself; it must end with status 0."""
+    """Wait for a one-off client to exit. Raises EnvironmentProblem unless it exits with code 0 in time."""
     try:
         async with asyncio.timeout(within.seconds):
-            while (status := child.poll()) is None:  # noqa: ASYNC110  # a process has no event
+            while (status := child.poll()) is None:  # noqa: ASYNC110  # a Popen offers no event to wait for
                 await asyncio.sleep(_EVERY_S)
     except TimeoutError:
         said = f"client {spec.name} did not exit within {within}"

@@ -1,4 +1,4 @@
-"""Shared memory that members leave behind when they are killed: files in ``/dev/shm`` and System V segments.
+"""Clean up the shared memory that killed members leave behind: files in ``/dev/shm`` and System V segments.
 
 Teardown removes an object only if it did not exist at deployment, a member had it mapped, and no process maps it now.
 """
@@ -24,7 +24,10 @@ _SEARCHES: Final = 2
 
 
 class SharedMemory:
-    """Keeps its notes in the environment's data folder. Objects are named by kind and inode or id, as mappings show them."""
+    """A record of the shared memory objects that members use, kept in the environment's data directory.
+
+    Objects are identified by their kind and their inode or id, as memory mappings show them.
+    """
 
     def __init__(self, data: Path) -> None:
         self._folder = data / _FOLDER
@@ -32,20 +35,23 @@ class SharedMemory:
         self._searches = 0
 
     def note_existing(self) -> None:
-        """Call before the first member starts. Without this note nothing is ever removed."""
+        """Record the shared memory objects that exist before the first member starts. Without this, nothing is removed."""
         self._seen = set(_existing())
         with contextlib.suppress(OSError):
             self._folder.mkdir(mode=0o700)
             (self._folder / _BEFORE).write_text(" ".join(self._seen), encoding="ascii")
 
     def note_mapped(self, pids: Iterable[int]) -> None:
-        """Call before member processes are ended."""
+        """Record the shared memory objects that these processes have mapped. Call this before killing them."""
         with contextlib.suppress(OSError):
             for name in _mapped(pids):
                 (self._folder / name).touch()
 
     def note_new(self, pids: Iterable[int]) -> None:
-        """Call regularly, because a member may also crash by itself. Mappings are read only when an object has appeared."""
+        """Record what these processes have mapped, but only if a new shared memory object has appeared.
+
+        Call this regularly, because a member may also crash by itself.
+        """
         existing = _existing().keys()
         self._searches = _SEARCHES if existing - self._seen else self._searches
         self._seen = set(existing)
@@ -54,7 +60,7 @@ class SharedMemory:
             self.note_mapped(pids)
 
     def remove_orphans(self) -> tuple[str, ...]:
-        """Call after all members have ended. Return what could not be removed."""
+        """Remove the shared memory that members left behind after they exited, and return a message for each failure."""
         try:
             before = (self._folder / _BEFORE).read_text(encoding="ascii").split()
         except OSError:
@@ -65,7 +71,7 @@ class SharedMemory:
 
 
 def _existing() -> dict[str, Path | int]:
-    """The path of each POSIX object and the id of each System V segment."""
+    """Return all shared memory objects by name: the path of each POSIX object and the id of each System V segment."""
     found: dict[str, Path | int] = {}
     with contextlib.suppress(OSError), os.scandir(_POSIX) as entries:
         found |= {f"posix-{entry.inode()}": Path(entry.path) for entry in entries if entry.is_file(follow_symlinks=False)}
@@ -76,6 +82,7 @@ def _existing() -> dict[str, Path | int]:
 
 
 def _mapped(pids: Iterable[int]) -> set[str]:
+    """Return the names of the shared memory objects that these processes have mapped."""
     kinds = {f"{_POSIX}/": "posix", "/SYSV": "sysv"}
     sharing = (pid for pid in pids if any(prefix in proc_text(pid, "maps") for prefix in kinds))
     regions = (region for pid in sharing for region in mappings(pid))
@@ -83,6 +90,7 @@ def _mapped(pids: Iterable[int]) -> set[str]:
 
 
 def _remove(what: Path | int) -> str:
+    """Remove a POSIX shared memory file or a System V segment. Returns an error message, or an empty string."""
     if isinstance(what, int):
         failed = ctypes.CDLL(None, use_errno=True).shmctl(what, _IPC_RMID, None) != 0
         return f"the shared memory segment {what} cannot be removed: {os.strerror(ctypes.get_errno())}" if failed else ""

@@ -1,7 +1,4 @@
-"""Start a member's process under its marker, and tell of one what can be seen of it.
-
-Takes a member's spec and how it gets to where it runs; gives the process. Raises EnvironmentProblem where it cannot be started.
-"""
+"""Start a member's process with its marker, and describe the state of a member from its processes."""
 
 from __future__ import annotations
 
@@ -27,14 +24,18 @@ from meshkit_chaos.network.lab import Way
 
 
 def marks(marker: str, member: str) -> dict[str, str]:
-    """The environment variables by which a process is found again."""
+    """Return the environment variables that tag a process with its environment and member, so it can be found later."""
     return {processes.MARKER_VARIABLE: marker, processes.MEMBER_VARIABLE: member}
 
 
 def spawn(
     spec: MemberSpec, *, marker: str, secrets: Secrets, binaries: Mapping[str, BinaryFacts], way: Way
 ) -> subprocess.Popen[bytes]:
-    """Start it in its own folder and session, its output in its log. On a way in, the program stands after the way's words."""
+    """Start a member in its own directory and session, with its output going to its log.
+
+    ``prefix`` is the launcher that enters the member's network, if any. Raises EnvironmentProblem if the member cannot be
+    started, and CannotRun if its directory cannot be created.
+    """
     folder, account = Path(spec.folder), other_account(spec.user)
     owner = account.owner if account is not None else None
     files = {name: secrets.reveal(text) for name, text in spec.files.items()}
@@ -49,7 +50,7 @@ def spawn(
         with open_log(Path(spec.log), owner=owner) as log, opened_program(spec, binaries) as program:
             argv = [secrets.reveal(text) for text in spec.argv]
             if account is not None:
-                for descriptor in program.descriptors:  # a copy of ours, in a folder that only we may enter
+                for descriptor in program.descriptors:  # our copy, in a private directory
                     os.fchmod(descriptor, 0o555)
             before = way.become(account.ids) if account is not None else way.words
             switched = account if not way.words else None
@@ -77,7 +78,10 @@ def spawn(
 def state_of(
     found: tuple[MarkedProcess, ...] | None, launches: Launches, layers: Mapping[str, PacketCounts], membership: Membership = ""
 ) -> MemberState:
-    """``layers``: those in force on what the member sends, which a dead member has too."""
+    """Build a member's observed state from its running processes.
+
+    ``layers`` are the network faults active on its outgoing links, which a dead member has too.
+    """
     names, counts = tuple(sorted(layers)), dict(layers)
     if not found:
         return MemberState(up=False, paused=False, layers=names, counts=counts, membership=membership)
@@ -97,7 +101,7 @@ def state_of(
 def up_of(
     spec: MemberSpec, found: tuple[MarkedProcess, ...] | None, launches: Launches, binaries: Mapping[str, BinaryFacts]
 ) -> MemberUp:
-    """As a record tells of it once the mesh is deployed."""
+    """Build the journal event that describes a member after deployment."""
     return MemberUp(
         name=spec.name,
         pid=found[0].pid if found else 0,
@@ -111,7 +115,7 @@ def up_of(
 
 
 def log_tail(spec: MemberSpec, redactor: Redactor) -> str:
-    """A member's last words, without secrets."""
+    """Return the end of a member's log for an error message, with secrets redacted."""
     try:
         return output_tail(redactor.data(Path(spec.log).read_bytes()))
     except OSError:

@@ -1,7 +1,7 @@
-"""The graceful end of members: the main process is asked with SIGTERM, as a service manager does, and all of it is waited for.
+"""Stop members gracefully: send SIGTERM to the main process, as a service manager does, and wait for all processes.
 
-Takes what finds a member's processes, the oldest first. Workers are the main process's to tell. Only what it leaves behind when
-it has ended, as a shell does that hands no signal on, is asked in its place.
+The main process is responsible for stopping its workers. Only processes that outlive it, such as the children of a shell that
+does not forward signals, get their own SIGTERM.
 """
 
 from __future__ import annotations
@@ -23,12 +23,15 @@ _LOOK_EVERY_S: Final = 0.005
 _LOOK_AT_ALL_EVERY_S: Final = 0.02
 _GENERATIONS: Final = 3
 _BY_THEMSELVES: Final = 0.25
-"""The share of a member's time in which what its main process left behind may still end unasked."""
+"""The share of a member's timeout in which processes that outlive the main one may exit without a signal."""
 Found = Callable[[], tuple[MarkedProcess, ...]]
 
 
 async def stop(member: str, found: Found, *, within: Duration) -> None:
-    """Return once nothing of the member runs. Refuses to kill: raises EnvironmentProblem where that takes too long."""
+    """Stop a member with SIGTERM, and return once none of its processes run.
+
+    ``list_processes`` returns them oldest first. This never kills: it raises EnvironmentProblem on timeout.
+    """
     try:
         async with asyncio.timeout(within.seconds):
             await _ask_main_process(found)
@@ -45,6 +48,7 @@ async def stop(member: str, found: Found, *, within: Duration) -> None:
 
 
 async def _ask_main_process(found: Found) -> None:
+    """Send SIGTERM to a member's main process and wait for it to exit."""
     if running := found():
         main = running[0]
         processes.send(main, signal.SIGTERM)
@@ -52,7 +56,7 @@ async def _ask_main_process(found: Found) -> None:
 
 
 async def _ask_the_rest(found: Found) -> None:
-    """Each once, those too that appear meanwhile."""
+    """Send SIGTERM once to each remaining process, including new ones, until none is left."""
     asked: set[str] = set()
     while left := found():
         for process in left:
@@ -63,15 +67,15 @@ async def _ask_the_rest(found: Found) -> None:
 
 
 async def _until(done: Callable[[], bool]) -> None:
-    while not done():  # noqa: ASYNC110  # processes of others: there is no event to wait for
+    while not done():  # noqa: ASYNC110  # other processes offer no event to wait for
         await asyncio.sleep(_LOOK_EVERY_S)
 
 
 def ask_all(running: Callable[[], Sequence[MarkedProcess]], *, within_s: float) -> None:
-    """End a mesh from the top down, so that a server under a supervisor can clean up too. The caller kills what is left.
+    """Stop processes with SIGTERM, parents first, so that a server under a supervisor can clean up too.
 
-    Each process is asked once its parent is gone, and killed if it still runs ``within_s`` later. This blocks the thread,
-    so that a second Ctrl-C cannot cut a teardown short.
+    Each process is signalled once its parent is gone, and killed if it still runs ``within_s`` later. The caller kills what is
+    left. This blocks the thread, so that a second Ctrl-C cannot cut a teardown short.
     """
     clock, patience = SystemClock(), round(within_s * 1e9)
     until = clock.monotonic_ns() + _GENERATIONS * patience

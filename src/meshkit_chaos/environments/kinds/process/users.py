@@ -1,8 +1,8 @@
-"""Another user as whom somebody is started: who that is, and whether this process may start anybody so.
+"""Look up the system users that members run as, and check that this process may switch to them.
 
-Takes a name; gives what a login of that user would have: ids, groups and home. Refuses, with CannotRun, a user that is not
-there, one that this process may not become, and a data folder that the user could not reach. Another user is named for servers
-that refuse root: so whoever is not root starts everybody as itself, but for those who are to be root.
+CannotRun is raised for a user that does not exist, that this process may not become, or that cannot reach the data directory.
+Members name a user because some servers refuse to run as root. If the tool is not root, it therefore starts all members as
+itself, except members that must be root.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ _NEEDED: Final = {0: "CAP_CHOWN", 5: "CAP_KILL", 6: "CAP_SETGID", 7: "CAP_SETUID
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Account:
-    """``groups``: the supplementary ones, as the machine's groups have them."""
+    """A system user that a member runs as. ``groups`` are its supplementary groups."""
 
     name: str
     uid: int
@@ -34,22 +34,22 @@ class Account:
 
     @property
     def variables(self) -> dict[str, str]:
-        """What a login sets for the user."""
+        """The environment variables that a login sets for this user."""
         return {"HOME": self.home, "USER": self.name, "LOGNAME": self.name}
 
     @property
     def owner(self) -> Owner:
-        """To whom its files belong."""
+        """The user id and group id that own this user's files."""
         return self.uid, self.gid
 
     @property
     def ids(self) -> str:
-        """As a word for a program that becomes this user: ``UID:GID:GROUP,GROUP``."""
+        """The ids as one argument for the launcher that switches to this user: ``UID:GID:GROUP,GROUP``."""
         return f"{self.uid}:{self.gid}:{','.join(map(str, self.groups))}"
 
 
 def account_of(name: str) -> Account:
-    """Raises CannotRun where there is no such user."""
+    """Return the system user with this name. Raises CannotRun if there is none."""
     try:
         found = pwd.getpwnam(name)
     except KeyError:
@@ -60,7 +60,7 @@ def account_of(name: str) -> Account:
 
 
 def other_account(name: str) -> Account | None:
-    """Whom to become; None where no name is given, or nobody else is to be become."""
+    """Return the account that a member with this user name must be started as, or None if no switch is needed."""
     account = account_of(name) if name and (os.geteuid() == 0 or _is_root(name)) else None
     return None if account is None or account.uid == os.geteuid() else account
 
@@ -70,7 +70,7 @@ def _is_root(name: str) -> bool:
 
 
 def refuse_users(names: Iterable[str], *, data: Path) -> None:
-    """Raises CannotRun for the first one that nobody could be started as from here. ``data``: the folder of the environment."""
+    """Raise CannotRun if this process cannot switch to one of these users, or a user cannot reach ``data``."""
     for name in dict.fromkeys(names):
         account = other_account(name)
         if account is None:
@@ -84,21 +84,21 @@ def refuse_users(names: Iterable[str], *, data: Path) -> None:
 
 
 def others_in(description: EnvironmentDescription) -> frozenset[str]:
-    """Those that run as another user than ours, as far as that is known before variables are."""
+    """Return the members that run as a different user, as far as that is known before variables are filled in."""
     ours = {""} | {found.pw_name for found in pwd.getpwall() if found.pw_uid == os.geteuid()}
     others = {one.name: one.user for one in description.everyone if one.user not in ours}
     return frozenset(name for name, user in others.items() if os.geteuid() == 0 or _is_root(user))
 
 
 def has_capability(number: int) -> bool:
-    """Whether this process has it in force."""
+    """Return whether this process has the Linux capability with this number in its effective set."""
     status = Path("/proc/self/status").read_text(encoding="utf-8", errors="replace")
     held = next((int(line.split()[1], 16) for line in status.splitlines() if line.startswith("CapEff:")), 0)
     return bool(held >> number & 1)
 
 
 def lacking_to_switch() -> str:
-    """Why this process may start nobody as another user; empty where it may."""
+    """Return why this process cannot start programs as another user, or an empty string if it can."""
     if os.geteuid() != 0:
         return f"meshkit-chaos runs as user {os.geteuid()}, and only root can switch users"
     missing = [name for number, name in _NEEDED.items() if not has_capability(number)]
@@ -106,7 +106,7 @@ def lacking_to_switch() -> str:
 
 
 def barred(account: Account, program: Path) -> str:
-    """What keeps a user from a program, as a hint; empty where it is something else."""
+    """Return a hint that names the directory that keeps a user from a program, or an empty string if none does."""
     closed = _closed_to(account, program)
     said = (
         f"user {account.name!r} has no access to {closed}: move the program to a directory that all users can access, or set "
@@ -116,12 +116,12 @@ def barred(account: Account, program: Path) -> str:
 
 
 def reaches(account: Account | None, file: str) -> bool:
-    """Whether the user may go where a file lies; without an account it is ours."""
+    """Return whether a user can traverse all directories above a file. Always true without an account."""
     return account is None or _closed_to(account, Path(file)) is None
 
 
 def _closed_to(account: Account, folder: Path) -> Path | None:
-    """The first folder on the way there that the user may not enter; the last one is made so that it may."""
+    """Return the first ancestor of a path that the user may not traverse, or None. The path itself is not checked."""
     for parent in reversed(folder.absolute().parents):
         found = parent.stat()
         mine = 0o100 if found.st_uid == account.uid else 0o010 if found.st_gid in account.groups else 0o001

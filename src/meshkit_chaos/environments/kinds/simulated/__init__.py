@@ -1,1 +1,1 @@
-"""A mesh that exists only in virtual time: its levers, and how it is opened."""
+"""The ``simulated`` environment kind, whose members exist only in virtual time."""

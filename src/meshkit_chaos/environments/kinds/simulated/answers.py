@@ -1,4 +1,4 @@
-"""What members of the simulated mesh say over HTTP: as etcd does, so that the same documents serve both."""
+"""The HTTP responses of simulated members, which imitate etcd so that the same YAML files work for both."""
 
 from __future__ import annotations
 
@@ -15,18 +15,18 @@ PUT: Final = "/v3/kv/put"
 
 
 def answered(mesh: Mesh, member: SimulatedMember, path: str) -> httpx2.Response:
-    """What a member that can say anything says at a path."""
+    """Return the HTTP response of a running simulated member for a request path."""
     return response_of(*_answer(mesh, member, path))
 
 
 @lru_cache(maxsize=1024)
 def response_of(status: int, kind: str, content: bytes) -> httpx2.Response:
-    """Members say the same few things again and again."""
+    """Build an HTTP response, cached because members send the same few responses repeatedly."""
     return httpx2.Response(status, headers={"content-type": kind} if kind else {}, content=content)
 
 
 def _answer(mesh: Mesh, member: SimulatedMember, path: str) -> tuple[int, str, bytes]:
-    """The status, the kind of the content where it is told, and the content."""
+    """Return the status, content type (possibly empty) and body with which a simulated member serves a path."""
     led = mesh.leader is not None
     match path:
         case "/metrics":

@@ -1,6 +1,6 @@
-"""What a member's certificate does to the simulated mesh: who still talks to it, and what clients say that connect anew.
+"""The effect of certificate faults in the simulation: which members still communicate, and which checks fail.
 
-Takes the conditions that members are under; gives answers. Open connections last, unless the fault ends them.
+Open connections survive unless the fault closes them.
 """
 
 from __future__ import annotations
@@ -19,16 +19,16 @@ _SAID: Final[dict[WrongCertificate, tuple[int, str]]] = {
     "wrong-name": (62, "hostname mismatch"),
     "other-authority": (20, "unable to get local issuer certificate"),
 }
-"""OpenSSL's number for it, and its words."""
+"""OpenSSL's verification code and message for each kind of replacement certificate."""
 
 
 def handshake_figures(condition: OtherCertificate) -> dict[Figure, float]:
-    """What a new handshake would have measured."""
+    """Return the measurements that a real TLS handshake would give for this certificate condition."""
     return {Figure.CERTIFICATE_SERVED: 1.0, Figure.CERTIFICATE_ERROR: float(_SAID[condition.what][0])}
 
 
 def refused(check: Check, under: Mapping[str, Condition]) -> CheckResult | None:
-    """What becomes of a check that connects anew to a member whose certificate no client believes; None where it may go on."""
+    """Return the failed result of an HTTPS check on a member with an untrusted certificate, or None if unaffected."""
     now = _newest(under)
     if now is None or not _SAID[now.what][0] or not isinstance(check, HttpCheck) or not check.url.startswith("https://"):
         return None
@@ -36,7 +36,7 @@ def refused(check: Check, under: Mapping[str, Condition]) -> CheckResult | None:
 
 
 def in_touch(one: Mapping[str, Condition], other: Mapping[str, Condition]) -> bool:
-    """Whether two members still have a connection, or believe each other when they make a new one."""
+    """Return whether two members, given their conditions, are still connected or would trust each other's certificates."""
     first, second = _newest(one), _newest(other)
     if not any(now is not None and (now.reconnect or now.restart) for now in (first, second)):
         return True

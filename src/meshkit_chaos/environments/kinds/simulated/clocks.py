@@ -1,6 +1,6 @@
-"""Clocks of simulated members, and what a wrong one does to a lease: it is taken too early, or believed in for too long.
+"""The clocks of simulated members, and how a wrong clock makes a lease be taken too early or held too long.
 
-Each member compares the instants of a lease with its own clock. Without a lease nothing depends on the time of day.
+Each member compares lease times with its own clock. Without a lease, nothing depends on the time of day.
 """
 
 from __future__ import annotations
@@ -12,16 +12,16 @@ from meshkit_chaos.faults import Impose, Lift, MovedClock
 
 @dataclass(slots=True)
 class SimulatedClock:
-    """What moves it, by layer, and since when. Instants are ns of the mesh's time."""
+    """The clock of a simulated member, with the shifts applied to it by layer and when each began, in simulated ns."""
 
     moved: dict[str, tuple[MovedClock, int]] = field(default_factory=dict)
 
     def at(self, now: int) -> int:
-        """What it shows. Right, it shows the mesh's time."""
+        """Return the time that this clock shows at the simulated time ``now``."""
         return now + sum(round(one.ahead * 10**9 + one.gains * (now - since)) for one, since in self.moved.values())
 
     def change(self, call: Impose | Lift, now: int) -> int:
-        """By how much it jumps. The same layer twice is the same clock."""
+        """Impose or lift a clock shift, and return by how many ns the clock jumps. Repeating a layer changes nothing."""
         before = self.at(now)
         if isinstance(call, Lift):
             self.moved.pop(call.layer, None)

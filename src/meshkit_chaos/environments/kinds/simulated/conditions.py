@@ -1,7 +1,7 @@
-"""What conditions do to members of the simulated mesh, and what would be measured of them there.
+"""The performance effects of conditions on simulated members, and the measurements reported for them.
 
-A simulated member works for 5 ms of processor time on each request, and writes 4 kb to its disk for each thing that it keeps.
-It needs a megabyte of room there and one of memory, and wants all that it can get of what it is short of.
+A simulated member uses 5 ms of CPU time per request and writes 4 KiB per stored item. It needs one megabyte each of disk space
+and memory, and always uses all of a limited resource.
 """
 
 from __future__ import annotations
@@ -33,12 +33,12 @@ _ROOM: Final = 2**20
 
 
 def readings(under: Mapping[str, Condition]) -> dict[str, Reading]:
-    """What is seen of the layers that a member is under."""
+    """Return the simulated measurements of a member's conditions, by layer."""
     return {layer: Reading.of(condition_name(one), figures(one)) for layer, one in sorted(under.items())}
 
 
 def figures(condition: Condition) -> Mapping[Figure, float]:
-    """What a real member's holder would have measured."""
+    """Return the measurements that a real condition handler would report for this condition."""
     match condition:
         case CpuLimit(share=share):
             return {
@@ -80,20 +80,20 @@ def figures(condition: Condition) -> Mapping[Figure, float]:
 
 
 def answers_after(under: Iterable[Condition]) -> float:
-    """Seconds that a member needs for a request on top of what it always does."""
+    """Return the extra seconds that a simulated member needs per request because of CPU limits."""
     share = min((one.share for one in under if isinstance(one, CpuLimit)), default=1.0)
     return _WORK_S * (1 / share - 1)
 
 
 def writes_after(under: Iterable[Condition]) -> float:
-    """Seconds until something is on the disk of a member that leads, on top of what that always takes."""
+    """Return the extra seconds that a simulated leader needs per write because of I/O limits."""
     limits = [one for one in under if isinstance(one, IoLimit)]
     slowest = (max(_WRITES / one.size if one.size else 0, 1 / one.operations if one.operations else 0) for one in limits)
     return max(slowest, default=0.0)
 
 
 def kills(condition: Condition) -> bool:
-    """Whether a member dies at once when it comes."""
+    """Return whether a condition kills a simulated member immediately."""
     match condition:
         case MemoryLimit(more=more, growth=growth):
             return not growth and more < _ROOM
@@ -104,7 +104,7 @@ def kills(condition: Condition) -> bool:
 
 
 def can_write(under: Iterable[Condition]) -> bool:
-    """Without room for its log a member takes no part in anything."""
+    """Return whether a member has enough disk space for its log, without which it cannot take part in the cluster."""
     return all(one.left >= _ROOM for one in under if isinstance(one, DiskFill))
 
 
@@ -112,7 +112,10 @@ Felt = Literal["nothing", "unavailable", "restarted", "killed", "new-leader"]
 
 
 def felt(condition: Condition, levers: Mapping[str, NamedLeverDescription]) -> Felt:
-    """``levers``: the operator's own, which say it themselves. What is killed beside its keeper comes back."""
+    """Return the effect that a condition has on a simulated member.
+
+    Named ``levers`` declare their own effect. A killed child process is restarted by its supervisor.
+    """
     match condition:
         case ProcessHit(act="pause"):
             return "unavailable"

@@ -1,4 +1,4 @@
-"""The simulated mesh for a run. It has no state, and nothing of it outlives the runner."""
+"""The driver for simulated environments, which have no saved state and end with the runner."""
 
 from __future__ import annotations
 

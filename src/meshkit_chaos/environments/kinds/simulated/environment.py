@@ -1,9 +1,8 @@
-"""The simulated mesh: a public fake in virtual time, for demos without binaries, scenario tests and plugin authors.
+"""A simulated environment in virtual time: a public fake for demos, scenario tests and plug-in authors.
 
-Members elect a leader as a Raft group does, seen from outside: a lost leader is replaced after the election time where a
-majority is able; without a majority the leader steps down. Members answer HTTP as etcd does (metrics, health, status, put),
-so the same
-documents serve both. Levers can be told to misbehave, to see that whoever pulls them notices.
+Members elect a leader like a Raft group seen from outside. A lost leader is replaced after the election time if a majority is
+available, and without a majority the leader steps down. Members serve HTTP like etcd (metrics, health, status, put), so the
+same YAML files work for both. Levers can be made to misbehave, to test that callers notice.
 """
 
 from __future__ import annotations
@@ -55,11 +54,11 @@ _REQUEST_TIMEOUT_S: Final = 5.0
 
 
 Misbehaviour = Literal["raises", "lies", "hangs"]
-"""What a lever does instead of its work: raise, report success without doing anything, or never return."""
+"""How a lever misbehaves: it raises, reports success without doing anything, or never returns."""
 
 
 class SimulatedEnvironment:
-    """Implements ``Environment`` on a ``Mesh``; ``clock`` is the virtual-time loop's."""
+    """An ``Environment`` backed by a simulated ``Mesh``. ``clock`` is the clock of the virtual-time loop."""
 
     def __init__(
         self,
@@ -93,7 +92,7 @@ class SimulatedEnvironment:
 
     def _values_of(self, name: str, ports: tuple[str, ...], given: Mapping[str, str]) -> dict[str, str]:
         variables = {f"var.{key}": text for key, text in {**self._description.vars, **given}.items()}
-        variables |= {f"secret.{key}": reference(key) for key in self._description.secrets}  # nothing real needs their values
+        variables |= {f"secret.{key}": reference(key) for key in self._description.secrets}  # the real values are never needed
         own = {"member.name": name, "member.index": str(self.mesh.members[name].number)}
         own |= certificate_templates(self._description.certificates, "/nowhere")
         numbers = {f"member.port.{port}": str(2379 + index) for index, port in enumerate(ports)}
@@ -138,7 +137,7 @@ class SimulatedEnvironment:
             await asyncio.sleep(self.mesh.rejoin_ns / 1e9)
 
     async def observe(self) -> dict[str, MemberState]:
-        """Clients are always up: all that can be done to them is to shape their links."""
+        """Return the state of every simulated member and client. Clients are always up; only their links can be shaped."""
         now = self._clock.monotonic_ns()
         clients = {
             name: MemberState(up=True, paused=False, layers=self.mesh.links.in_force(name, now), counts=self._counts(name, now))
@@ -147,6 +146,7 @@ class SimulatedEnvironment:
         return {name: self._observed(member) for name, member in self.mesh.everyone.items()} | clients
 
     def _counts(self, name: str, now: int) -> dict[str, PacketCounts]:
+        """Return the simulated packet counts of each network fault layer on a member's outgoing links."""
         return self.mesh.links.counts(name, now, self._is_up)
 
     def _is_up(self, name: str) -> bool:
@@ -182,11 +182,14 @@ class SimulatedEnvironment:
         return frozenset(name for name, result in zip(names, results, strict=True) if result.ok)
 
     async def check(self, member: str, check: Check, timeout: Duration) -> CheckResult:  # noqa: ASYNC109  # part of the check
-        """As a client that connects anew would do it."""
+        """Run a check against a simulated member, as a client that opens a new connection would."""
         return refused(check, self.mesh.members[member].under) or await self._ask(member, check, timeout)
 
     async def _ask(self, member: str, check: Check, timeout: Duration) -> CheckResult:  # noqa: ASYNC109  # part of the check
-        """Over HTTP the simulated member answers; nothing else is asked, for there is nothing, and no command is run."""
+        """Run a check against a simulated member, ignoring certificate faults.
+
+        Only HTTP checks and plain TCP connects are supported. Commands are never run.
+        """
         if isinstance(check, CommandCheck):
             return CheckResult(False, "a simulated environment cannot run commands")
         if isinstance(check, TcpCheck):
@@ -196,13 +199,14 @@ class SimulatedEnvironment:
         return await run_check(render_check(check, self._values[member]), client=self._client, timeout=timeout)
 
     async def check_as(self, client: str, member: str, check: Check, timeout: Duration) -> CheckResult:  # noqa: ASYNC109  # as above
-        """What a link to the client swallows is never answered."""
+        """Run a check from a client's location. It times out if the link to the member drops all packets."""
         if not self._reaches(client, member, check):
             await asyncio.sleep(timeout.seconds)
             return CheckResult(False, f"no response within {timeout}")
         return await self.check(member, check, timeout)
 
     def _reaches(self, client: str, member: str, check: Check) -> bool:
+        """Return whether packets pass between a client and the port of a member that a check uses."""
         return self.mesh.links.reach(client, member, self._clock.monotonic_ns(), port=port_asked(check))
 
     def scrape_targets(self) -> dict[str, str]:
@@ -221,7 +225,7 @@ class SimulatedEnvironment:
         await self._client.aclose()
 
     async def answer(self, name: str, path: str) -> httpx2.Response:
-        """What a member says over HTTP, as long as it can say anything."""
+        """Return a simulated member's HTTP response for a path. Raises ConnectError if it is down, and waits while paused."""
         member = self.mesh.members.get(name)
         if member is None or not member.up:
             raise httpx2.ConnectError("connection refused")
@@ -231,5 +235,5 @@ class SimulatedEnvironment:
             await asyncio.sleep(writes_after(self.mesh.members[self.mesh.leader].under.values()))
         self.mesh.advance(self._clock.monotonic_ns())
         if path == PUT and not self.mesh.serves:
-            await asyncio.sleep(_REQUEST_TIMEOUT_S)  # a write without a leader is not refused: it waits for one
+            await asyncio.sleep(_REQUEST_TIMEOUT_S)  # a write without a leader waits for one
         return answered(self.mesh, member, path)

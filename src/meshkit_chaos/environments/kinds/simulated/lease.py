@@ -1,4 +1,7 @@
-"""The lease by which a simulated leader leads: whoever lost it is missed until it ends. Instants are monotonic ns."""
+"""The leadership lease of a simulated cluster. A lost leader is not replaced until its lease expires.
+
+All times are monotonic ns.
+"""
 
 from __future__ import annotations
 
@@ -9,9 +12,10 @@ from meshkit_chaos.scenario.environment import LeaseTerms
 
 @dataclass(slots=True)
 class SimulatedLease:
-    """The one lease of a mesh. ``since``: when it was last taken or renewed; None while nobody holds it.
+    """The single leadership lease of a simulated cluster.
 
-    ``away``: its holder could not reach where it stands, when it was last looked at.
+    ``since`` is when it was last taken or renewed, or None while it is free. ``unreachable`` means that its holder could not
+    renew it at the last update.
     """
 
     terms: LeaseTerms
@@ -22,11 +26,11 @@ class SimulatedLease:
         self.since = now
 
     def give_back(self) -> None:
-        """What an orderly end does: the next leader need not wait."""
+        """Release the lease, as a graceful stop does, so that the next leader need not wait."""
         self.since = None
 
     def lead(self, now: int, *, late: bool, reached: bool) -> None:
-        """Its holder leads at ``now``. ``reached``: whether it can renew it."""
+        """Update the lease for a holder that leads at ``now``, renewing it if it can. ``late`` is passed to ``renew``."""
         if reached:
             self.renew(now, late=late or self.away)
         self.away = not reached
@@ -35,12 +39,15 @@ class SimulatedLease:
         return now < self.ends()
 
     def renew(self, now: int, *, late: bool) -> None:
-        """Its holder leads at ``now``. ``late``: it could not renew in between, and does so as soon as it can."""
+        """Apply the renewals that are due by ``now``.
+
+        ``late`` means that the holder could not renew in between, so it renews now instead of on schedule.
+        """
         if self.since is None:
             self.since = now
         elif now >= self.since + self.terms.renewed.ns:
             self.since = now if late else now - (now - self.since) % self.terms.renewed.ns
 
     def ends(self) -> int:
-        """The instant from which another member may lead."""
+        """Return the time from which another member may lead."""
         return self.since + self.terms.lasting.ns if self.since is not None else 0

@@ -1,6 +1,6 @@
-"""The model of the simulated mesh: who is up, who leads, and what each lever does to that.
+"""The model of a simulated cluster: which members are up, which one leads, and how each lever changes that.
 
-Members elect a leader as a Raft group does, or by a lease. It moves only when it is told what time it is.
+Members elect a leader like a Raft group, or by a lease. The model changes only when it is given the current time.
 """
 
 from __future__ import annotations
@@ -32,12 +32,16 @@ from meshkit_chaos.faults import (
 )
 from meshkit_chaos.scenario.environment import NamedLeverDescription
 
-_STALE_LEADER_NS: Final = 150 * 10**6  # how long a leader that was frozen goes on believing that it leads
+_STALE_LEADER_NS: Final = 150 * 10**6  # how long a resumed leader still believes that it leads
 
 
 @dataclass(slots=True)
 class SimulatedMember:
-    """``stalled``: it answers nobody, though it is neither down nor frozen. ``stepped_down``: others lead before it does."""
+    """The state of one simulated member.
+
+    ``stalled`` means that it does not respond although it is neither down nor paused. ``stepped_down`` means that other members
+    are preferred as leader.
+    """
 
     name: str
     number: int
@@ -56,15 +60,16 @@ class SimulatedMember:
 
     @property
     def able(self) -> bool:
+        """Whether the member can take part in the cluster: it is up, not paused or stalled, and can write."""
         return self.up and not self.paused and not self.stalled and can_write(self.under.values())
 
 
 @dataclass(slots=True)
 class Mesh:
-    """The model. Instants are monotonic ns; it moves only when it is told what time it is.
+    """The state machine of a simulated cluster. Times are monotonic ns, and it advances only when given the time.
 
-    ``sticky``: a leader that was lost and is able again must be elected as any other; it does not just go on. Its time
-    counts from when a majority is there. ``services``: what the mesh needs besides; they elect nobody.
+    With ``sticky``, a lost leader that recovers must be elected like any other member, and the election time counts from when a
+    majority is available. ``services`` are the cluster's dependencies, which take no part in elections.
     """
 
     members: dict[str, SimulatedMember]
@@ -81,7 +86,7 @@ class Mesh:
     _now: int = field(default=0)
 
     def advance(self, now: int) -> None:
-        """Let everything happen that is due by ``now``."""
+        """Advance the model to ``now``, applying the elections and lease renewals that are due."""
         self._now = now
         able = [member for member in self.members.values() if member.able and member.ready_at <= now]
         if self._leads_on(able) and not (self.sticky and self.lost_at is not None):
@@ -96,7 +101,7 @@ class Mesh:
         if self.lost_at is None:
             self.lost_at = now
         if self.lease is not None and self.lease.terms.store and not self._leased(self.leader):
-            self.leader = None  # who cannot renew it steps down when it is over
+            self.leader = None  # a leader that cannot renew steps down at expiry
         if electable is None:
             if self.leader is not None and (self.sticky or now >= self._replaced_at(self.lost_at, now)):
                 self.leader = None
@@ -109,28 +114,31 @@ class Mesh:
                 self.lease.take(electable.clock.at(now))
 
     def _replaced_at(self, lost_at: int, shown: int) -> int:
-        """When a leader that was lost then is replaced. A lease must have ended first, by a clock that shows ``shown`` now."""
+        """Return when a leader that was lost at ``lost_at`` is replaced.
+
+        A lease must first expire according to a clock that currently shows ``clock_now``.
+        """
         ends = self.lease.ends() - shown + self._now if self.lease is not None and self.lease.since is not None else 0
         return max(lost_at, ends) + self.election_ns
 
     def _leads_on(self, able: list[SimulatedMember]) -> bool:
-        """Whether the leader still is one: by a lease in a store also while that cannot be reached."""
+        """Return whether the current leader can go on leading. A valid lease counts even while its store is unreachable."""
         leader = self.members[self.leader] if self.leader is not None else None
         return leader is not None and leader.able and (self._leased(leader.name) or self.may_lead(leader, able))
 
     def _leased(self, leader: str | None) -> bool:
-        """Whether it has a lease in a store that lasts by its own clock."""
+        """Return whether the lease is kept in a store and is still valid by the leader's own clock."""
         shown = self.members[leader].clock.at(self._now) if leader is not None else self._now
         return self.lease is not None and bool(self.lease.terms.store) and self.lease.lasts(shown)
 
     def may_lead(self, member: SimulatedMember, able: list[SimulatedMember]) -> bool:
-        """Whether it could be elected now, or renew its lease: the store of that decides, or else a majority."""
+        """Return whether a member could be elected or renew its lease now: it must reach the lease store, or a majority."""
         if self.lease is None or not (store := self.lease.terms.store):
             return self._has_majority(member, able)
         return self.services[store].able and self.links.reach(member.name, store, self._now)
 
     def _has_majority(self, member: SimulatedMember, able: list[SimulatedMember]) -> bool:
-        """Whether so many are able and in touch with it, itself among them where it is."""
+        """Return whether a member can communicate with a majority of the cluster, counting itself if it is available."""
         met = len(able)
         if self.links.layers:
             met = sum(self.links.reach(member.name, other.name, self._now) for other in able)
@@ -140,10 +148,11 @@ class Mesh:
 
     @property
     def everyone(self) -> dict[str, SimulatedMember]:
-        """The members, and what they need."""
+        """All members and dependencies, by name."""
         return {**self.members, **self.services}
 
     def change(self, call: LeverCall, now: int) -> None:
+        """Apply a lever call to the model at the time ``now``."""
         self.advance(now)
         if isinstance(call, Shape | Unshape):
             self.links.change(call, now)
@@ -161,7 +170,7 @@ class Mesh:
                 member.listed = member.listed or isinstance(call, Join)
                 if not member.up:
                     if self.lease is not None and self.leader == member.name:
-                        self.leader = None  # it knows nothing of the lease that it held before it crashed
+                        self.leader = None  # a restarted member forgets its lease
                     member.up, member.starts, member.ready_at = True, member.starts + 1, now + self.rejoin_ns
                     member.thawed.set()
             case Pause() if member.able:
@@ -175,12 +184,12 @@ class Mesh:
             case Impose() | Lift():
                 _change_condition(self, member, call, now)
             case _:
-                pass  # idempotent: it is so already
+                pass  # idempotent: already in that state
         self.advance(now)
 
     @property
     def serves(self) -> bool:
-        """Whether a write would be accepted: the leader is able, and its lease or a majority lets it lead."""
+        """Whether a write would succeed: the leader is available, and its lease or a majority lets it lead."""
         return self._leads_on([member for member in self.members.values() if member.able])
 
     def is_leader(self, name: str) -> bool:

@@ -1,8 +1,7 @@
-"""A mesh that behaves as a test's world says, in virtual time: for tests of scenarios, of any mesh.
+"""A simulated environment that behaves as the ``world`` of a scenario test specifies, for any system under test.
 
-Takes an environment description (its members, roles and rounds) and a ``World``; gives an ``Environment``. It starts nothing,
-runs no command and asks nobody: checks and roles are answered from the world. It is told of the run's events, because the
-world's windows count from them.
+It starts nothing, runs no command and contacts no member: checks and roles are answered from the world. It must receive the
+run's events, because the world's time windows are relative to them.
 """
 
 from __future__ import annotations
@@ -48,7 +47,10 @@ Rows = dict[Labels, float]
 
 
 class StagedEnvironment(SimulatedEnvironment):
-    """``probes``: those of the scenario. ``told`` must see every event."""
+    """A simulated environment whose members, metrics and probes behave as a scenario test's ``world`` specifies.
+
+    ``probes`` are the scenario's probes. ``on_event`` must receive every journal entry of the run.
+    """
 
     def __init__(
         self, description: EnvironmentDescription, world: World, clock: Clock, *, marker: str, probes: Sequence[Probe] = ()
@@ -69,11 +71,11 @@ class StagedEnvironment(SimulatedEnvironment):
         self._frozen: dict[tuple[int, str, int], Rows] = {}
 
     def told(self, entry: ev.Entry) -> None:
-        """Read the run's journal: what was injected and undone, and when."""
+        """Process a journal entry of the run, to track when faults are injected and reverted."""
         match entry.event:
-            case ev.FingerprintTaken(when="before"):  # the first election is over: from here on the world's own time counts
+            case ev.FingerprintTaken(when="before"):  # after the first election, use the world's election time
                 self.mesh.election_ns = self._elects_within.ns if self._world.elects else _NEVER.ns
-            case ev.PhaseEntered(phase="hold"):  # where no fault comes, the time in which the mesh is watched
+            case ev.PhaseEntered(phase="hold"):  # without a fault, windows count from the hold phase
                 self._marks.setdefault("fault", entry.t)
             case ev.FaultIntended() as intent:
                 if "fault" not in self._marks:
@@ -88,7 +90,7 @@ class StagedEnvironment(SimulatedEnvironment):
                 self._held.pop(node, None)
 
     def _last_as_leased(self, struck: int) -> None:
-        """A fault takes one of several leaders: now it is known how much of its lease is left."""
+        """Extend the world's lease-dependent outage windows by the lease time that remains at the first injection."""
         self.mesh.advance(struck)
         left = self.mesh.lease.ends() - struck if self.mesh.lease is not None else 0
         windows = (
@@ -98,7 +100,7 @@ class StagedEnvironment(SimulatedEnvironment):
         self._world = structs.replace(self._world, out_of_order=tuple(windows))
 
     def capabilities(self) -> Capabilities:
-        """Every lever there is: what cannot be staged has no effect, and the run then says that the fault did not bite."""
+        """Return all levers and conditions. One that cannot be simulated does nothing, and the run reports no effect."""
         return Capabilities(
             members=tuple(self.mesh.members), levers=FIRST_LEVERS, conditions=CONDITION_NAMES, roles=self._roles
         )
@@ -132,11 +134,11 @@ class StagedEnvironment(SimulatedEnvironment):
         return frozenset(name for name in self.mesh.members if self._answers(name, now) and self._leads(name, now))
 
     async def check(self, member: str, check: Check, timeout: Duration) -> CheckResult:  # noqa: ASYNC109  # part of the check
-        """Answer as the member would in this world; nothing is asked or run."""
+        """Return the result that the test's world specifies for a check, without contacting or running anything."""
         return await self._answered(member, check, timeout, probe=None)
 
     def check_for(self, probe: Probe) -> Callable[[str, Check, Duration], Awaitable[CheckResult]]:
-        """The world names probes, and two probes may have the same check."""
+        """Return a check function bound to a probe's name, because the world names probes and two may share a check."""
         if probe.asked_from:
             return partial(self.check_as, probe.asked_from, probe=probe.name)
         return partial(self._answered, probe=probe.name)
@@ -163,6 +165,7 @@ class StagedEnvironment(SimulatedEnvironment):
         *,
         probe: str | None,
     ) -> CheckResult:
+        """Return the result of a check on a member, from the member's state and the world's rules for ``probe``."""
         now = self._advance()
         asked = self.mesh.members[member]
         if not asked.up or now < asked.ready_at:
@@ -186,12 +189,16 @@ class StagedEnvironment(SimulatedEnvironment):
         if needs == "leader":
             return CheckResult(self._leads(member, now), "whether the member is the leader", value)
         if needs == "mesh" and not self._in_order(now):
-            await asyncio.sleep(timeout.seconds)  # a write without a leader is not refused: it waits for one
+            await asyncio.sleep(timeout.seconds)  # a write without a leader waits for one
             return CheckResult(False, f"no response within {timeout}")
         return CheckResult(True, "the check succeeds", value)
 
     def _holds_on(self, name: str, series: WorldSeries, now: int) -> bool:
-        """The series of a probe says on how many members it holds: those that lead come first. One ``by: each`` is of each."""
+        """Return whether a probe succeeds on a member according to a scripted series.
+
+        The series gives the number of members on which it succeeds, leaders first. With ``by: each``, it gives each member's
+        own result.
+        """
         value = self._told_value(series, name, now)
         count = value if isinstance(value, float) else 0.0
         if series.exporter == "each":
@@ -207,7 +214,7 @@ class StagedEnvironment(SimulatedEnvironment):
         return {name: metrics.url.replace("${member.host}", name) for name in self.mesh.members} if metrics else {}
 
     async def answer(self, name: str, path: str) -> httpx2.Response:
-        """A member's metrics page, the only page there is."""
+        """Return a member's metrics page, whatever the path. Raises ConnectError if the member cannot be scraped."""
         del path
         member = self.mesh.members.get(name)
         if member is None or not member.up:
@@ -220,7 +227,7 @@ class StagedEnvironment(SimulatedEnvironment):
         return response_of(200, "text/plain; version=0.0.4", self._page(name, now))
 
     def _advance(self) -> int:
-        """Let everything happen that is due; the instant that it is."""
+        """Advance the simulation, applying the world's member deaths that are due, and return the current time."""
         now = self._now_ns()
         for number, death in enumerate(self._world.deaths):
             since = self._marks.get(death.mark)
@@ -232,29 +239,31 @@ class StagedEnvironment(SimulatedEnvironment):
         return now
 
     def _answers(self, name: str, now: int) -> bool:
-        """Whether a member takes part: it is up, not frozen, and has come back from its start."""
+        """Return whether a member is up, not frozen, and has finished starting."""
         member = self.mesh.members[name]
         return member.able and now >= member.ready_at
 
     def _bystander(self) -> str | None:
+        """Return an available member that no fault targets, preferably not the leader, or None."""
         held = {member for members in self._held.values() for member in members}
         able = [name for name, member in self.mesh.members.items() if member.able and name not in held]
         return next((name for name in reversed(able) if name != self.mesh.leader), able[-1] if able else None)
 
     def _open(self, windows: Sequence[WorldWindow], now: int, name: str) -> bool:
+        """Return whether one of the world's time windows is open at ``now`` and applies to ``name``."""
         return bool(windows) and any(
             window.holds(now, self._marks) for window in windows if not window.names or name in window.names
         )
 
     def _in_order(self, now: int) -> bool:
-        """Whether there is a leader who can lead: what ``good`` and ``bad`` of a world's series follow."""
+        """Return whether the cluster has a working leader, which selects ``good`` or ``bad`` in the world's series."""
         return not self._open(self._world.out_of_order, now, "") and self.mesh.lost_at is None and self.mesh.serves
 
     def _leads(self, name: str, now: int) -> bool:
         return name in self._leading(now)
 
     def _leading(self, now: int) -> tuple[str, ...]:
-        """Who says that it leads: nobody while the mesh is out of order, and two where the world has a second leader."""
+        """Return the members that claim to lead: none while the cluster is unhealthy, and two in a split-brain window."""
         leader = self.mesh.leader
         if leader is None or not self._in_order(now):
             return ()
@@ -264,6 +273,7 @@ class StagedEnvironment(SimulatedEnvironment):
         return leader, second
 
     def _page(self, name: str, now: int) -> bytes:
+        """Render a member's metrics page, with the world's frozen, vanished and NaN series applied."""
         rows = self._rows(name, now)
         for number, window in enumerate(self._world.frozen):
             self._freeze((number, name, self.mesh.members[name].starts), window, rows, now)
@@ -276,7 +286,7 @@ class StagedEnvironment(SimulatedEnvironment):
         return "".join(f"{show(labels)} {_written(value)}\n" for labels, value in rows.items()).encode()
 
     def _freeze(self, key: tuple[int, str, int], window: WorldWindow, rows: Rows, now: int) -> None:
-        """Keep what this process said when the window opened; ``rows`` are changed in place."""
+        """While ``window`` is open, replace ``rows`` in place with the values that the process reported before it opened."""
         if not window.holds(now, self._marks):
             self._frozen[key] = dict(rows)
             return
@@ -289,6 +299,7 @@ class StagedEnvironment(SimulatedEnvironment):
                 rows[labels] = kept[labels]
 
     def _rows(self, name: str, now: int) -> Rows:
+        """Return a member's current value for each series: the world's series, and built-in ones that it does not override."""
         told = {label(series.labels, "__name__") for series in self._world.series}
         rows = {labels: value for labels, value in self._built_in(name, now) if label(labels, "__name__") not in told}
         probes = {probe.name for probe in self._probes}
@@ -299,6 +310,7 @@ class StagedEnvironment(SimulatedEnvironment):
         return rows
 
     def _built_in(self, name: str, now: int) -> Iterator[tuple[Labels, float]]:
+        """Yield the labels and values of the etcd leadership metrics that every simulated member exports."""
         changes = self.mesh.changes + sum(self._closed(window, now) for window in self._world.out_of_order)
         yield labels_of("etcd_server_is_leader", {}), float(self._leads(name, now))
         yield labels_of("etcd_server_has_leader", {}), float(self._in_order(now))
@@ -309,11 +321,13 @@ class StagedEnvironment(SimulatedEnvironment):
         return since is not None and window.lasting is not None and now >= since + window.begin.ns + window.lasting.ns
 
     def _value(self, series: WorldSeries, name: str, now: int) -> WorldValue:
+        """Return the value that a member exports for a series, or "absent" if only another member exports it."""
         if series.exporter == "one" and name != self._exporter(now):
             return "absent"
         return self._told_value(series, name, now)
 
     def _told_value(self, series: WorldSeries, name: str, now: int) -> WorldValue:
+        """Return the value that the world specifies for a series on a member at ``now``."""
         match series.value:
             case Follows(good=good, bad=bad):
                 return good if self._in_order(now) else bad
@@ -325,12 +339,12 @@ class StagedEnvironment(SimulatedEnvironment):
                 return self._risen(series.labels, rates, name, now)
 
     def _exporter(self, now: int) -> str | None:
-        """The one member that speaks for the mesh: the first that answers scrapes."""
+        """Return the member that exports cluster-wide series: the first one that responds to scrapes."""
         answering = (name for name in self.mesh.members if self._answers(name, now))
         return next((name for name in answering if not self._open(self._world.scrapes_fail, now, name)), None)
 
     def _risen(self, labels: Labels, rates: Rises, name: str, now: int) -> float:
-        """What a member has counted since it started; a restarted one counts from zero."""
+        """Advance a member's simulated counter to ``now`` and return it. A restarted member counts from zero."""
         key = (name, self.mesh.members[name].starts, labels)
         before, counted = self._counted.get(key, (now, 0.0))
         rate = rates.good if self._in_order(now) else rates.bad
@@ -340,7 +354,7 @@ class StagedEnvironment(SimulatedEnvironment):
 
 
 def staged_description(description: EnvironmentDescription) -> EnvironmentDescription:
-    """The same members, roles and rounds on a mesh that is simulated and scraped directly, whatever the real one is."""
+    """Return the description as a simulated, directly scraped environment with the same members, roles and interval."""
     metrics = description.metrics
     if metrics is not None:
         # A fixed port is kept, because queries match it in `instance`.
@@ -351,13 +365,16 @@ def staged_description(description: EnvironmentDescription) -> EnvironmentDescri
 
 
 def lease_in_force(world: World, description: EnvironmentDescription) -> LeaseTerms | None:
-    """The world's own, or else the environment's, unless the world says how long a lost leader is missed."""
+    """Return the world's lease terms, or else the environment's unless the world specifies its own election behaviour."""
     usual = description.simulated.lease if description.simulated is not None else None
     return world.lease or (usual if world.election is None and world.elects else None)
 
 
 def _as_staged(description: EnvironmentDescription, world: World) -> EnvironmentDescription:
-    """With the world's time to rejoin. Its time to elect counts only after the first election."""
+    """Return the simulated description with the world's rejoin time and lease.
+
+    The world's election time applies only after the first election.
+    """
     staged = staged_description(description)
     usual = staged.simulated or SimulatedMesh()
     lease = lease_in_force(world, description)
@@ -366,6 +383,7 @@ def _as_staged(description: EnvironmentDescription, world: World) -> Environment
 
 
 def _stepped(told: Steps, now: int, since: int | None) -> WorldValue:
+    """Return the value of a step series at ``now``, where ``since`` is the injection time, or None before it."""
     value = told.good
     for after, next_value in told.steps:
         if since is not None and now >= since + after.ns:

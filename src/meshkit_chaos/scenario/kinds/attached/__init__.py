@@ -1,1 +1,1 @@
-"""A mesh that already runs, broken by the operator's commands: its keys, and what it can do."""
+"""The ``attached`` environment kind: a running system that is controlled by the user's commands."""

@@ -1,4 +1,7 @@
-"""The document of an attached mesh as a value. Lint refuses levers without an undo, and a pause that could not be seen."""
+"""Building and linting of ``kind: attached`` environment files.
+
+Lint rejects an action without an undo, and a ``pause`` action whose effect cannot be observed.
+"""
 
 from __future__ import annotations
 
@@ -34,17 +37,19 @@ _BEFORE_ALL: Final = TemplateValues(
 
 
 def _built(text: AttachedText, shared: EnvironmentDescription) -> EnvironmentDescription:
+    """Complete the shared environment description with the members, actions and checks of an attached system."""
     members = built_members(text, MemberDescription(name="", command=(), host=text.host or ""))
     return structs.replace(shared, members=members, env=dict(text.env or {}), levers=_commands(text), observe=_observe(text))
 
 
 def _commands(text: AttachedText) -> dict[LeverName, LeverCommand]:
-    """The levers that are there, in the order of the catalogue: the document's own before the manager's."""
+    """Return the command for each action. The file's own commands override those of the process manager."""
     own = {name: _lever(found) for name, found in _levers(text.levers)}
     return {**levers_of(filled(Manager, text.manager)), **own} if text.manager is not None else own
 
 
 def _levers(text: LeversText | None) -> Iterator[tuple[LeverName, InjectingLeverText | UndoingLeverText]]:
+    """Yield the name and settings of each action that the file defines."""
     if text is None:
         return
     for name in LIFECYCLE_LEVERS:
@@ -58,6 +63,7 @@ def _lever(text: InjectingLeverText | UndoingLeverText) -> LeverCommand:
 
 
 def _observe(text: AttachedText) -> Observe | None:
+    """Return the file's checks of member state, or else the process manager's, or None if there are neither."""
     if text.observe is None:
         return observe_of(filled(Manager, text.manager)) if text.manager is not None else None
     return Observe(
@@ -74,6 +80,7 @@ def _asked(text: AskText | None) -> tuple[str, ...]:
 
 
 def _lint(text: AttachedText, description: EnvironmentDescription, at: At) -> None:
+    """Report problems that are specific to an attached environment."""
     lint_members(text, description, at)
     lint_member_keys(text, description, at, unfit=("command", "files", "user"))
     lint_ports(text, description, at, numbered=True)
@@ -91,6 +98,7 @@ def _lint(text: AttachedText, description: EnvironmentDescription, at: At) -> No
 
 
 def _lint_undo(text: AttachedText, at: At) -> None:
+    """Report an action without its matching undo action, and a ``pause`` action without a ``paused`` check."""
     levers = dict(_levers(text.levers))
     for name, lever in levers.items():
         if not isinstance(lever, InjectingLeverText):
@@ -109,6 +117,7 @@ def _lint_undo(text: AttachedText, at: At) -> None:
 
 
 def _lint_hosts(text: AttachedText, description: EnvironmentDescription, at: At) -> None:
+    """Report invalid templates in the ``host`` keys."""
     known = replace(_BEFORE_ALL, vars=frozenset(description.vars))
     if text.host is not None:
         lint_template(text.host, at=at.below("host"), known=known)
@@ -118,6 +127,7 @@ def _lint_hosts(text: AttachedText, description: EnvironmentDescription, at: At)
 
 
 def _lint_commands(text: AttachedText, description: EnvironmentDescription, at: At) -> None:
+    """Report invalid templates in action commands, process manager settings and state checks."""
     known = known_in(description)
     for name, lever in _levers(text.levers):
         _lint_arguments(lever.do, at.below("levers", name, "do"), known)
@@ -135,6 +145,7 @@ def _lint_commands(text: AttachedText, description: EnvironmentDescription, at: 
 
 
 def _lint_arguments(arguments: tuple[str, ...], at: At, known: TemplateValues) -> None:
+    """Report invalid templates in the arguments of a command."""
     for number, argument in enumerate(arguments):
         lint_template(argument, at=at.below(number), known=known)
 

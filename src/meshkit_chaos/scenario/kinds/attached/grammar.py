@@ -1,4 +1,4 @@
-"""The keys of an attached mesh: where it is, how members are seen, and what pulls their levers."""
+"""The YAML schema of ``kind: attached`` environment files: hosts, action commands and state checks."""
 
 from __future__ import annotations
 
@@ -30,6 +30,7 @@ class SightingText(CheckText):
 
     @model_validator(mode="after")
     def _prints_only_a_command(self) -> SightingText:
+        """Reject ``prints`` on a check that is not a command."""
         if self.prints is not None and self.command is None:
             said = "'prints' applies only to 'command'"
             raise PydanticCustomError("missing_one", "{said}", {"said": said, "hint": "for `http`, use `path` and `equals`"})
@@ -121,7 +122,7 @@ class ManagerText(Strict):
 
 
 class AttachedText(EnvironmentText):
-    """A whole document of `kind: attached`."""
+    """An environment file of `kind: attached`."""
 
     host: Line | None = key(
         "The host of each member, available as `${member.host}` (only `kind: attached`). May contain `${member.name}`, "

@@ -1,4 +1,4 @@
-"""What can be done to a mesh that others run, as far as its document tells."""
+"""The capabilities of an attached environment, as determined from its file."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ from meshkit_chaos.scenario.kinds.process.offered import missing_key
 from meshkit_chaos.scenario.templates import EVERY_MEMBER
 
 BY_COMMANDS: Final[frozenset[LeverName]] = frozenset(LIFECYCLE_LEVERS)
-"""The levers of an attached mesh, each pulled by a program: the keys of ``levers`` in its document."""
+"""The actions that an attached environment can define with commands, under its ``levers`` key."""
 
 
 class AttachedKind(EnvironmentKind):
-    """It has the levers for which the operator wrote commands."""
+    """The kind for a system that is already running. It supports the actions for which the user wrote commands."""
 
     remote = True
     outlives_boots = True
@@ -35,11 +35,11 @@ class AttachedKind(EnvironmentKind):
         return description.observe is not None and bool(description.observe.identity)
 
     def drains(self, description: EnvironmentDescription) -> bool:
-        """Draining is up to the operator's command for ``stop``."""
+        """Return True, because the user's ``stop`` command is responsible for draining."""
         return True
 
     def member_templates(self, description: EnvironmentDescription) -> tuple[str, ...]:
-        """Members have no folder here, and a host only where the document names one."""
+        """Return the member templates without ``member.dir``, and with ``member.host`` only if all members have a host."""
         hidden = {"member.dir"} if all(member.host for member in description.members) else {"member.dir", "member.host"}
         return tuple(name for name in EVERY_MEMBER if name not in hidden)
 

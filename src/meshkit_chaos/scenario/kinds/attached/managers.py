@@ -1,7 +1,8 @@
-"""Ready-made levers for what keeps members alive: who is killed or stopped through them stays down until it is started.
+"""Ready-made action commands and state checks for members that run under systemd or supervisord.
 
-A plain ``kill -9`` does not do under a process manager: it starts the member again, and the fault is over before it was held.
-So the manager itself is told. Everything here is argument lists, as if the operator had written them.
+A plain ``kill -9`` is not enough, because the process manager would restart the member and end the fault early. These commands
+go through the process manager, so the member stays down until it is started. They are ordinary argument lists, as a user would
+write them.
 """
 
 from __future__ import annotations
@@ -15,16 +16,17 @@ from meshkit_chaos.scenario.environment import AnsweredCheck, LeverCommand, Obse
 from meshkit_chaos.slo import CommandCheck
 
 _KILL_UNIT: Final = 'systemctl "$@" kill --signal=SIGKILL "$0" && systemctl "$@" stop "$0"'
-"""Killed first, as a crash would; then stopped, which takes back the restart that systemd has planned by now."""
+"""Kills the unit as a crash would, then stops it to cancel the restart that systemd has scheduled."""
 _START_UNIT: Final = 'systemctl "$@" reset-failed "$0"; exec systemctl "$@" start "$0"'
-"""A unit that was killed has failed, and too many of those in a row forbid a start."""
+"""Resets the unit's failed state first, because systemd rejects a start after too many failures in a row."""
 _ASK_SUPERVISOR: Final = ("${python}", "-I", "-m", "meshkit_chaos.environments.supervisor_lever")
 
 
 class Manager(Struct, frozen=True, kw_only=True):
-    """Exactly one of ``supervisor`` (its address) and ``systemd`` (a unit). ``program``: a member's name in supervisor.
+    """The process manager of the members: either ``supervisor`` (its address) or ``systemd`` (a unit name).
 
-    ``host``: the machine that systemd is asked on, over ssh; empty for this one.
+    ``program`` is a member's name in supervisord. ``host`` is the machine whose systemd is reached over ssh; empty means this
+    machine.
     """
 
     supervisor: str = ""
@@ -34,7 +36,7 @@ class Manager(Struct, frozen=True, kw_only=True):
 
 
 def levers_of(manager: Manager) -> dict[LeverName, LeverCommand]:
-    """Every lever that a process manager can pull."""
+    """Return the commands that kill, stop, start, pause and resume a member through its process manager."""
     if manager.supervisor:
         kill, stop, start, pause, resume = (
             (*_ASK_SUPERVISOR, act, manager.program, manager.supervisor) for act in ("kill", "stop", "start", "pause", "resume")
@@ -53,7 +55,7 @@ def levers_of(manager: Manager) -> dict[LeverName, LeverCommand]:
 
 
 def observe_of(manager: Manager) -> Observe:
-    """How the manager sees a member."""
+    """Return the checks that query the process manager for a member's state and identity."""
     if manager.supervisor:
         up, paused, identity = (
             (*_ASK_SUPERVISOR, asked, manager.program, manager.supervisor) for asked in ("up", "paused", "identity")
@@ -68,4 +70,5 @@ def observe_of(manager: Manager) -> Observe:
 
 
 def _prints(argv: tuple[str, ...], wanted: str) -> AnsweredCheck:
+    """Return a state check that runs a command, and means yes if the command prints ``expected``."""
     return AnsweredCheck(check=CommandCheck(argv=argv), prints=wanted)

@@ -1,1 +1,1 @@
-"""``kind: compose`` in an environment document: members are the containers of a compose project."""
+"""The ``compose`` environment kind: members are the containers of a Docker Compose project."""

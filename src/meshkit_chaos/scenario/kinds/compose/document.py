@@ -1,4 +1,7 @@
-"""The document of a compose project as a value. Lint reads no compose file: that takes running Compose."""
+"""Building and linting of ``kind: compose`` environment files.
+
+Lint does not read the Compose files, because that would require running Compose.
+"""
 
 from __future__ import annotations
 
@@ -29,7 +32,7 @@ Other = TypeVar("Other", ClientDescription, DependencyDescription)
 
 
 def _counted(text: ComposeText) -> ComposeText:
-    """Replicas are counted members: a member's name alone tells its service."""
+    """Rewrite ``{service, replicas}`` as counted members, whose names identify their service."""
     if not isinstance(text.members, ReplicatedMembers):
         return text
     members = CountedMembers(count=text.members.replicas, name=f"{text.members.service}-${{index}}")
@@ -37,6 +40,7 @@ def _counted(text: ComposeText) -> ComposeText:
 
 
 def _built(text: ComposeText, shared: EnvironmentDescription) -> EnvironmentDescription:
+    """Complete the shared environment description with the members, services and settings of a Compose project."""
     others = (*(text.clients or ()), *(text.dependencies or ()))
     ports = {one.name: one.ports for one in others if isinstance(one.ports, dict)}
     return structs.replace(
@@ -53,11 +57,13 @@ def _built(text: ComposeText, shared: EnvironmentDescription) -> EnvironmentDesc
 
 
 def _other(form: type[Other], text: OtherServiceText) -> Other:
+    """Build the description of a Compose service that is a client or a dependency."""
     ready = text.ready.ready() if text.ready else None
     return form(name=text.name, command=(), ports=tuple(text.ports or ()), metrics=text.metrics or "", ready=ready)
 
 
 def _lint(text: ComposeText, description: EnvironmentDescription, at: At) -> None:
+    """Report problems that are specific to a Compose environment."""
     text, known, binaries = _counted(text), known_in(description), frozenset(description.binaries)
     lint_members(text, description, at)
     lint_member_keys(text, description, at, unfit=("files", "host", "user"))
@@ -74,6 +80,7 @@ def _lint(text: ComposeText, description: EnvironmentDescription, at: At) -> Non
 
 
 def _lint_others(text: ComposeText, description: EnvironmentDescription, at: At) -> None:
+    """Report duplicate names, unnumbered ports and invalid checks of client and dependency services."""
     names = {member.name for member in description.members}
     for section, others in (("clients", text.clients), ("dependencies", text.dependencies)):
         for number, other in enumerate(others or ()):
@@ -91,7 +98,7 @@ def _lint_others(text: ComposeText, description: EnvironmentDescription, at: At)
 
 
 def _lint_running(text: ComposeText, description: EnvironmentDescription, at: At) -> None:
-    """Of a project that others run, no container is made or replaced."""
+    """Report keys that would create or replace containers in a Compose project that is already running."""
     places: list[tuple[At, object, tuple[str, ...]]] = [
         (at, text, ("command", "env", "binaries", "membership")),
         (at.below("compose"), text.compose, ("profiles", "env_files", "variables")),

@@ -1,4 +1,4 @@
-"""The keys of a document of ``kind: compose``."""
+"""The YAML schema of ``kind: compose`` environment files."""
 
 from __future__ import annotations
 
@@ -68,6 +68,7 @@ class ReplicatedMembers(Strict):
 
 
 def _members_form(value: Any) -> str | None:
+    """Return the union tag for a ``members`` value (replicas, a count or a list), or None if it is none of these."""
     if isinstance(value, dict):
         return TAG_MARK + ("counted" if "count" in value else "replicated")
     return TAG_MARK + "listed" if isinstance(value, list) else None
@@ -92,10 +93,10 @@ class OtherServiceText(Strict):
 
 
 class ComposeText(EnvironmentText):
-    """A whole document of `kind: compose`."""
+    """An environment file of `kind: compose`."""
 
     compose: ComposeProjectText = needed("The Compose project.", examples=[{"files": ["compose.yaml"]}])
-    members: ServiceMembers = needed(  # type: ignore[assignment]  # one more form, which is built as counted members
+    members: ServiceMembers = needed(  # type: ignore[assignment]  # also accepts replicas
         "The services that are members, or the replicas of one service.", examples=[{"service": "node", "replicas": 3}]
     )
     command: ArgumentList | None = key(

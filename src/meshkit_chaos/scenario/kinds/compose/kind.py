@@ -1,4 +1,4 @@
-"""What can be done to the containers of a compose project, as far as its document tells."""
+"""The capabilities of a Docker Compose environment, as determined from its file."""
 
 from __future__ import annotations
 
@@ -21,12 +21,15 @@ def settings_of(description: EnvironmentDescription) -> ComposeSettings:
 
 
 def beyond_containers(policy: LinkPolicy) -> str:
-    """What of a policy cannot be done between containers. Choosing packets and losing them is not left to netem."""
+    """Return why a link policy cannot be applied between containers, or an empty string if it can.
+
+    Packet selection and loss bursts do not use netem there, so netem's limits do not apply to them.
+    """
     return beyond_netem(structs.replace(policy, only="all", port="", loss_burst=1.0))
 
 
 class ComposeKind(EnvironmentKind):
-    """It has the levers that the Engine has, and those of links."""
+    """The kind for Docker Compose projects. It supports Docker's container actions and network faults."""
 
     outlives_boots = True
     teardown_within = Duration(60 * 10**9)
@@ -57,6 +60,7 @@ class ComposeKind(EnvironmentKind):
         return "containers do not support this: define a custom action (`named_levers`), or use kind `process`"
 
     def refusals(self, scenario: Scenario, description: EnvironmentDescription) -> Iterator[PlanRefusal]:
+        """Reject probes that are sent from a client, because probes cannot run inside a container."""
         for indicator in scenario.indicators:
             if indicator.probe is not None and indicator.probe.asked_from:
                 reason = (
@@ -66,7 +70,7 @@ class ComposeKind(EnvironmentKind):
                 yield PlanRefusal(reason=reason, hint="remove `from`, or use the client's own metrics")
 
     def acts_late_by(self, description: EnvironmentDescription) -> Duration:
-        """The Engine finishes a request whose sender has died."""
+        """Return a fixed delay, because Docker completes a request even after its sender has died."""
         return Duration(3 * 10**9)
 
 

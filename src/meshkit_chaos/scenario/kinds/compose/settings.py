@@ -1,4 +1,4 @@
-"""What a document says below ``compose``, as a value."""
+"""The frozen settings under the ``compose`` key of an environment file."""
 
 from __future__ import annotations
 
@@ -9,15 +9,16 @@ from msgspec import Struct
 from meshkit_chaos.slo import Duration
 
 HELPER_IMAGE: Final = "meshkit-chaos-helper:1"
-"""Built on the Engine when it is first needed. A change of its recipe needs a new tag."""
+"""The image that injects network faults. It is built on first use, so a changed recipe needs a new tag."""
 STOP_WITHIN: Final = Duration(10 * 10**9)
-"""What ``docker stop`` grants."""
+"""The same grace period as ``docker stop``."""
 
 
 class ComposeSettings(Struct, frozen=True, kw_only=True):
-    """Either ``files`` to deploy, relative to the document, or the name of a ``project`` that already runs.
+    """The Compose project: ``files`` to deploy, relative to the environment file, or a running ``project``.
 
-    ``ports``: those of dependencies and clients, by service and name; members have theirs in their own descriptions.
+    ``ports`` holds the port numbers of dependencies and clients, by service and port name. Members' ports are in their own
+    descriptions.
     """
 
     files: tuple[str, ...] = ()

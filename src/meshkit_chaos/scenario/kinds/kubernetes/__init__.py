@@ -1,1 +1,1 @@
-"""A mesh in Kubernetes as its document describes it, and what can be done to it there."""
+"""The ``kubernetes`` environment kind: members are the pods of a StatefulSet or Deployment."""

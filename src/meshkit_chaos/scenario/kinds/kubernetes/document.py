@@ -1,4 +1,4 @@
-"""The document of a mesh in Kubernetes as a value, and what lint finds in it."""
+"""Building and linting of ``kind: kubernetes`` environment files."""
 
 from __future__ import annotations
 
@@ -29,6 +29,7 @@ _OF_EACH: Final = ("member.name", "member.index")
 
 
 def _built(text: KubernetesText, shared: EnvironmentDescription) -> EnvironmentDescription:
+    """Complete the shared environment description with the members and settings of a Kubernetes workload."""
     workload, helper = text.members, text.pause_helper
     mesh = filled(
         KubernetesMesh,
@@ -60,6 +61,7 @@ def _built(text: KubernetesText, shared: EnvironmentDescription) -> EnvironmentD
 
 
 def _lint(text: KubernetesText, description: EnvironmentDescription, at: At) -> None:
+    """Report problems that are specific to a Kubernetes environment."""
     lint_ports(text, description, at, numbered=True)
     if text.namespace is None and text.deploy is None:
         hint = "add `namespace: mesh` for a running system, or `deploy: {manifests: [k8s/]}`"
@@ -80,6 +82,7 @@ def _lint(text: KubernetesText, description: EnvironmentDescription, at: At) -> 
 
 
 def _lint_settings(text: KubernetesText, description: EnvironmentDescription, at: At) -> None:
+    """Report invalid namespace names, and invalid templates in the Kubernetes settings."""
     nothing = frozenset[str]()
     known = TemplateValues(vars=frozenset(description.vars), ports=nothing, joined=nothing, secrets=nothing, member=())
     lint_template(text.host or "", at=at.below("host"), known=replace(known, member=_OF_EACH))
@@ -98,7 +101,7 @@ def _lint_settings(text: KubernetesText, description: EnvironmentDescription, at
 
 
 def _lint_filled_once(description: EnvironmentDescription, at: At) -> None:
-    """These are filled in before any pod is known."""
+    """Report pod templates, such as ``${member.pod}``, in values that are expanded before any pod is known."""
     texts = [(description.metrics.url, at.below("metrics", "url"))] if description.metrics else []
     texts += [(text, at.below("env", name)) for name, text in description.env.items()]
     texts += [(joined.item, at.below("joined", name, "item")) for name, joined in description.joined.items()]

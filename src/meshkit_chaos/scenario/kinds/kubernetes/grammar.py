@@ -1,4 +1,4 @@
-"""The keys of a mesh in Kubernetes: where it is or what is deployed, and how its pods are reached and handled."""
+"""The YAML schema of ``kind: kubernetes`` environment files: the workload, and how to reach and stop its pods."""
 
 from __future__ import annotations
 
@@ -60,9 +60,9 @@ class ManifestsText(Strict):
 
 
 class KubernetesText(EnvironmentText):
-    """A whole document of `kind: kubernetes`."""
+    """An environment file of `kind: kubernetes`."""
 
-    members: WorkloadText = needed(  # type: ignore[assignment]  # pods are not named one by one
+    members: WorkloadText = needed(  # type: ignore[assignment]  # pods are not listed by name
         "The workload whose pods are the members.", examples=[{"statefulset": "etcd", "count": 3}]
     )
     context: Line | None = key(

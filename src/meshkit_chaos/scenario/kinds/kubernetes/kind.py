@@ -1,4 +1,7 @@
-"""What can be done to a mesh in Kubernetes, as far as its document tells. What its cluster lacks is asked before a run."""
+"""The capabilities of a Kubernetes environment, as determined from its file.
+
+The cluster itself is checked for missing features before each run.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +20,7 @@ from meshkit_chaos.slo import Duration
 
 
 def beyond_chaos_mesh(policy: LinkPolicy) -> str:
-    """What of a policy no NetworkChaos can say; empty where one says it all."""
+    """Return why a Chaos Mesh NetworkChaos cannot express a link policy, or an empty string if it can."""
     if policy.only != "all":
         return "Chaos Mesh cannot select packets between two pods by protocol or port"
     if policy.loss_burst != 1:
@@ -30,7 +33,7 @@ def beyond_chaos_mesh(policy: LinkPolicy) -> str:
 
 
 class KubernetesKind(EnvironmentKind):
-    """Its levers are requests to an API server."""
+    """The kind for Kubernetes workloads, whose actions are requests to the API server."""
 
     remote = True
     outlives_boots = True

@@ -1,4 +1,4 @@
-"""What a document of kind ``kubernetes`` says beyond what all environments say."""
+"""The frozen Kubernetes-specific settings of an environment file."""
 
 from __future__ import annotations
 
@@ -14,28 +14,28 @@ ReachBy = Literal["auto", "proxy", "port-forward", "direct"]
 StopBy = Literal["deletion", "eviction", "scaling"]
 LONGEST_NAME: Final = 63
 OF_THE_POD: Final = ("member.pod", "member.namespace")
-"""Templates that only this kind has."""
+"""The templates that only Kubernetes environments have."""
 
 
 class PauseHelper(Struct, frozen=True, kw_only=True):
-    """The pod that freezes a member. ``namespace``: where it runs; empty: beside the mesh."""
+    """Settings for the helper pod that freezes a member. An empty ``namespace`` means the members' namespace."""
 
     image: str
     namespace: str = ""
 
 
 class ManifestFiles(Struct, frozen=True, kw_only=True):
-    """What is deployed for a run: files and folders, relative to the document. ``within``: to get ready."""
+    """The manifests to deploy for a run, relative to the environment file, and the time to become ready."""
 
     manifests: tuple[str, ...]
     within: Duration = Duration(120 * 10**9)
 
 
 class KubernetesMesh(Struct, frozen=True, kw_only=True):
-    """Which pods are the members, and how they are handled.
+    """The workload whose pods are the members, and how to reach and stop them.
 
-    Empty ``context``: the kubeconfig's current one. Empty ``container``: the pod's default one. ``namespace`` is empty where
-    the mesh is deployed for the run.
+    An empty ``context`` means the kubeconfig's current context, and an empty ``container`` means the pod's default container.
+    ``namespace`` is empty if the system is deployed for the run.
     """
 
     workload_kind: WorkloadKind
@@ -50,15 +50,16 @@ class KubernetesMesh(Struct, frozen=True, kw_only=True):
 
     @property
     def helper_namespace(self) -> str:
+        """The namespace in which the pause helper pod runs."""
         return (self.pause_helper.namespace if self.pause_helper is not None else "") or self.namespace
 
     def seen_from(self, *, inside: bool) -> KubernetesMesh:
-        """With ``reach: auto`` decided, for a runner inside or outside the cluster."""
+        """Return the settings with ``reach: auto`` resolved for a runner inside or outside the cluster."""
         return structs.replace(self, reach="direct" if inside else "proxy") if self.reach == "auto" else self
 
 
 def wrong_namespace(name: str) -> str:
-    """Why it cannot be one; empty where it can."""
+    """Return why a name is not a valid Kubernetes namespace, or an empty string if it is valid."""
     if len(name) <= LONGEST_NAME and re.fullmatch(r"[a-z0-9]([a-z0-9-]*[a-z0-9])?", name):
         return ""
     return f"{name!r} is not a valid namespace name; expected at most {LONGEST_NAME} lower-case letters, digits and '-'"

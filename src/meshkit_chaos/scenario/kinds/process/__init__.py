@@ -1,1 +1,1 @@
-"""Members that are processes of this machine: its keys, and what it can do."""
+"""The ``process`` environment kind: members are processes on this machine."""

@@ -1,4 +1,4 @@
-"""The certificates of an environment as a value, and what lint finds in them."""
+"""Building and linting of the ``certificates`` settings of a process environment."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _SHORTEST: Final = Duration(60 * 10**9)
 
 
 def built_certificates(text: CertificatesText | None, ports: tuple[str, ...]) -> Certificates | None:
-    """``ports``: those that all members have; where it is one, it need not be named."""
+    """Build the certificate settings. If ``ports`` (the members' port names) has one entry, it is the default."""
     if text is None:
         return None
     own = text.files
@@ -30,7 +30,7 @@ def built_certificates(text: CertificatesText | None, ports: tuple[str, ...]) ->
 
 
 def lint_certificates(description: EnvironmentDescription, at: At) -> None:
-    """A port that members have, files below their folders, and no private key among what is kept of a run."""
+    """Report an unknown TLS port, a too short lifetime, unsafe file paths, and a private key listed as a log."""
     certificates = description.certificates
     if certificates is None:
         return
@@ -66,6 +66,7 @@ def lint_certificates(description: EnvironmentDescription, at: At) -> None:
 
 
 def _lint_logs(certificates: Certificates, logs: tuple[str, ...], at: At) -> None:
+    """Report a ``logs`` entry that is the private key, which would be stored with the results."""
     for number, log in enumerate(logs):
         if _steps(log) == _steps(certificates.files[KEY]):
             at.below(number).say(
@@ -74,4 +75,5 @@ def _lint_logs(certificates: Certificates, logs: tuple[str, ...], at: At) -> Non
 
 
 def _steps(path: str) -> list[str]:
+    """Split a path at slashes, and drop empty and ``.`` segments."""
     return [step for step in path.split("/") if step not in {"", "."}]

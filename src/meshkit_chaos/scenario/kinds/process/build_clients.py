@@ -1,4 +1,4 @@
-"""The clients of an environment document: as values, and what lint finds in them."""
+"""Building and linting of the ``clients`` of a process environment."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from meshkit_chaos.scenario.templates import EVERY_MEMBER
 
 
 def built_clients(texts: list[ClientText] | None, *, user: str) -> tuple[ClientDescription, ...]:
-    """``user``: as whom those run that name none."""
+    """Build the description of each client. ``default_user`` applies to clients that set no ``user``."""
     return tuple(_client(text, user) for text in texts or ())
 
 
@@ -32,7 +32,7 @@ def _client(text: ClientText, user: str) -> ClientDescription:
 
 
 def lint_clients(text: ProcessText, description: EnvironmentDescription, at: At) -> None:
-    """Find those that could not be started, or not be told from members."""
+    """Report clients with duplicate names, numbered ports or invalid settings."""
     names = {member.name for member in description.members}
     for number, client in enumerate(text.clients or ()):
         place = at.below("clients", number)
@@ -45,6 +45,7 @@ def lint_clients(text: ProcessText, description: EnvironmentDescription, at: At)
 
 
 def _lint_client(client: ClientText, description: EnvironmentDescription, at: At) -> None:
+    """Lint one client's command, environment variables, metrics URL and readiness check."""
     known = replace(known_in(description), ports=frozenset(client.ports or ()), member=EVERY_MEMBER)
     lint_command(client.command, at=at.below("command"), known=known, binaries=frozenset(description.binaries))
     for name, value in (client.env or {}).items():

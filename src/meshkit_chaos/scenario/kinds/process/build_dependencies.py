@@ -1,4 +1,4 @@
-"""The backing services of an environment document: as values, and what lint finds in them."""
+"""Building and linting of the ``dependencies`` (backing services) of a process environment."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from meshkit_chaos.scenario.templates import EVERY_MEMBER
 
 
 def built_dependencies(texts: list[DependencyText] | None, *, user: str) -> tuple[DependencyDescription, ...]:
-    """``user``: as whom those run that name none."""
+    """Build the description of each dependency. ``default_user`` applies to dependencies that set no ``user``."""
     return tuple(_dependency(text, user) for text in texts or ())
 
 
@@ -27,7 +27,7 @@ def _dependency(text: DependencyText, user: str) -> DependencyDescription:
 
 
 def lint_dependencies(text: ProcessText, description: EnvironmentDescription, at: At) -> None:
-    """Find those that could not be started, and those that could not be told from members or clients."""
+    """Report dependencies with duplicate names, numbered ports or invalid settings."""
     names = {one.name for one in description.everyone if not isinstance(one, DependencyDescription)}
     for number, dependency in enumerate(text.dependencies or ()):
         place = at.below("dependencies", number)
@@ -41,6 +41,7 @@ def lint_dependencies(text: ProcessText, description: EnvironmentDescription, at
 
 
 def _lint_texts(dependency: DependencyText, description: EnvironmentDescription, at: At) -> None:
+    """Lint one dependency's command, environment variables, files, metrics URL and readiness check."""
     known = replace(known_in(description), ports=frozenset(dependency.ports or ()), member=EVERY_MEMBER)
     lint_command(dependency.command or (), at=at.below("command"), known=known, binaries=frozenset(description.binaries))
     for name, value in (dependency.env or {}).items():

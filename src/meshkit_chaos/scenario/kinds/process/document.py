@@ -1,4 +1,4 @@
-"""A document of local processes as a value, and what lint finds in it."""
+"""Building and linting of ``kind: process`` environment files."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ from meshkit_chaos.scenario.reachable import known_in
 
 
 def built_programs(text: ProcessText, shared: EnvironmentDescription) -> EnvironmentDescription:
-    """Everybody who is started, without what only a real machine can give them."""
+    """Add the members, clients and dependencies to a description, without network, clock and disk settings."""
     user = text.user or ""
     members = built_members(
         text, MemberDescription(name="", command=text.command or (), files=dict(text.files or {}), user=user)
@@ -48,6 +48,7 @@ def built_programs(text: ProcessText, shared: EnvironmentDescription) -> Environ
 
 
 def _built(text: ProcessText, shared: EnvironmentDescription) -> EnvironmentDescription:
+    """Complete the shared environment description with the programs and isolation settings of local processes."""
     return structs.replace(built_programs(text, shared), network=_network(text), clock=text.clock or "", disk=text.disk or 0)
 
 
@@ -58,7 +59,7 @@ def _network(text: ProcessText) -> Network | None:
 
 
 def lint_programs(text: ProcessText, description: EnvironmentDescription, at: At) -> None:
-    """Find what is wrong with how members, clients and dependencies are started."""
+    """Report problems in how members, clients and dependencies are started."""
     lint_members(text, description, at)
     lint_member_keys(text, description, at, unfit=("host",))
     lint_ports(text, description, at, numbered=False)
@@ -80,12 +81,14 @@ def lint_programs(text: ProcessText, description: EnvironmentDescription, at: At
 
 
 def _lint(text: ProcessText, description: EnvironmentDescription, at: At) -> None:
+    """Report problems that are specific to a process environment."""
     lint_programs(text, description, at)
     _lint_missing_commands(text, description, at)
     _lint_network(description, at)
 
 
 def _lint_missing_commands(text: ProcessText, description: EnvironmentDescription, at: At) -> None:
+    """Report members and dependencies that have no command."""
     hint = "command: [program, argument, …]"
     own = list(own_texts(text, description, at))
     if text.command is None and not own:
@@ -99,6 +102,7 @@ def _lint_missing_commands(text: ProcessText, description: EnvironmentDescriptio
 
 
 def _lint_network(description: EnvironmentDescription, at: At) -> None:
+    """Report names, metrics settings and addresses that cannot work in an isolated network."""
     if description.network is None:
         return
     if SWITCH in {one.name for one in description.everyone}:

@@ -1,4 +1,4 @@
-"""The keys of an environment of local processes: how members and clients are started, and what they are given."""
+"""The YAML schema of ``kind: process`` environment files: how members and clients are started and isolated."""
 
 from __future__ import annotations
 
@@ -58,6 +58,7 @@ class NetworkText(Strict):
 
 
 def _network_form(value: Any) -> str | None:
+    """Return the union tag for a ``network`` value (a word or a mapping), or None if it is neither."""
     return TAG_MARK + ("settings" if isinstance(value, dict) else "word") if isinstance(value, dict | str) else None
 
 
@@ -70,7 +71,7 @@ AnyNetwork = Annotated[
 
 
 class ProcessText(EnvironmentText):
-    """A whole document of `kind: process`."""
+    """An environment file of `kind: process`."""
 
     command: ArgumentList | None = key(
         "The command that starts a member, as a list of arguments (no shell). May contain templates."

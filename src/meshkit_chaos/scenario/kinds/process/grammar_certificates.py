@@ -1,7 +1,4 @@
-"""The grammar of ``certificates:`` in an environment document: what a run issues for its members.
-
-Takes plain values; gives models that mirror the document. Refuses what is not in the grammar.
-"""
+"""The YAML schema of an environment's ``certificates`` key: the TLS certificates that a run issues to members."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The grammar of a backing service of the mesh: a bus, a store, a database of leases."""
+"""The YAML schema of a dependency: a backing service such as a message bus or a data store."""
 
 from __future__ import annotations
 

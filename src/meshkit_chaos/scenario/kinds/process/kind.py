@@ -1,4 +1,4 @@
-"""What can be done to local processes, as far as their document tells."""
+"""The capabilities of a local process environment, as determined from its file."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from meshkit_chaos.scenario.kinds.process.offered import missing_key, offered
 
 
 class ProcessKind(EnvironmentKind):
-    """Signals always work; links, membership and most conditions need a key in the document."""
+    """The kind for local processes. Signals always work, but most other actions must be enabled in the file."""
 
     restarts_unready = True
 

@@ -1,4 +1,4 @@
-"""What must hold of the files that a document writes into somebody's folder, and of those that are read there."""
+"""Lint of the file paths and contents that an environment writes into a member's directory."""
 
 from __future__ import annotations
 
@@ -10,10 +10,11 @@ from meshkit_chaos.scenario.findings import At
 from meshkit_chaos.scenario.templates import TemplateValues
 
 UNSAFE: Final = re.compile(r"^[/\\~]|^[A-Za-z]:|(^|[/\\])\.\.?([/\\]|$)|[/\\]$|\\|\$\{")
-"""Paths that may lead out of a folder."""
+"""Matches paths that may lead outside their directory."""
 
 
 def lint_files(files: dict[str, str] | None, *, at: At, known: TemplateValues) -> None:
+    """Report ``files`` entries whose path may leave the member's directory, or whose content has invalid templates."""
     for path, content in (files or {}).items():
         place = at.below("files", path)
         if UNSAFE.search(path):

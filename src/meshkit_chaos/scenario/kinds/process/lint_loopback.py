@@ -1,4 +1,4 @@
-"""Loopback addresses in an environment whose members have a network of their own: each reaches only itself there."""
+"""A lint rule for loopback addresses in an isolated network, where each member's loopback reaches only itself."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _PORT: Final = re.compile(r":(\d{2,5})\b")
 
 
 def lint_loopback(description: EnvironmentDescription, at: At) -> None:
-    """Tell the first port that one looks for on its own loopback, and that only somebody else has."""
+    """Warn about the first program that connects to its own loopback on a port that only another program serves."""
     everyone = description.everyone
     at_home = {one.name: set(_LOOPBACK.findall(_text(one))) for one in everyone}
     served = {one.name: set(_PORT.findall(_LOOPBACK.sub("", _text(one)))) for one in everyone}
@@ -31,10 +31,12 @@ def lint_loopback(description: EnvironmentDescription, at: At) -> None:
 
 
 def _text(one: Described) -> str:
+    """Return a program's arguments, environment values and file contents as one string."""
     return "\n".join(_texts(one))
 
 
 def _texts(one: Described) -> Iterator[str]:
+    """Yield a program's arguments, environment values and file contents."""
     yield from one.command
     yield from one.env.values()
     if not isinstance(one, ClientDescription):

@@ -1,4 +1,4 @@
-"""The users as whom members, clients and dependencies run: their names may hold variables only."""
+"""Lint of the user names that members, clients and dependencies run as."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from meshkit_chaos.scenario.templates import TemplateValues
 
 
 def lint_users(text: ProcessText, at: At, description: EnvironmentDescription) -> None:
-    """Whether there is such a user, only the machine knows."""
+    """Report ``user`` values with templates other than variables. Whether the user exists is not checked here."""
     none = frozenset[str]()
     known = TemplateValues(ports=none, vars=frozenset(description.vars), joined=none, secrets=none, member=())
     members = text.members if isinstance(text.members, list) else []

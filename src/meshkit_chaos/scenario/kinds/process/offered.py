@@ -1,4 +1,4 @@
-"""Which conditions members can be put under, told from the document alone, and what to write where they cannot."""
+"""The environment settings that local processes need for each condition, such as a disk or a clock of their own."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from meshkit_chaos.scenario.environment import EnvironmentDescription
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Offer:
-    """``by``: whether a document of local processes has what the condition needs. ``write``: what brings it there."""
+    """What an environment file needs to support a condition: a test for it, and the YAML that enables it."""
 
     by: Callable[[EnvironmentDescription], bool] = lambda _: True
     write: str = ""
@@ -33,9 +33,10 @@ _OFFERS: Final[dict[ConditionName, Offer]] = {
 
 
 def offered(description: EnvironmentDescription) -> tuple[ConditionName, ...]:
+    """Return the conditions, such as ``fill-disk``, that a process environment's settings allow."""
     return tuple(name for name, offer in _OFFERS.items() if offer.by(description))
 
 
 def missing_key(name: ConditionName) -> str:
-    """What to write in the document of local processes; empty where it needs nothing."""
+    """Return the YAML setting that enables a condition for local processes, or an empty string if none is needed."""
     return _OFFERS[name].write

@@ -1,1 +1,1 @@
-"""A mesh that exists only in virtual time: its keys, and what it can do."""
+"""The ``simulated`` environment kind: a system that runs only in virtual time."""

@@ -1,4 +1,4 @@
-"""The document of a simulated mesh as a value, and what lint finds in it."""
+"""Building and linting of ``kind: simulated`` environment files."""
 
 from __future__ import annotations
 
@@ -20,6 +20,7 @@ from meshkit_chaos.slo import Duration
 
 
 def _built(text: SimulationText, shared: EnvironmentDescription) -> EnvironmentDescription:
+    """Complete the shared environment description with the programs and timing of a simulated system."""
     given = text.simulated or SimulatedText()
     lease = given.lease.value() if given.lease else None
     election = given.election or (Duration(0) if lease else usual(SimulatedMesh.election))
@@ -27,6 +28,7 @@ def _built(text: SimulationText, shared: EnvironmentDescription) -> EnvironmentD
 
 
 def _lint(text: SimulationText, description: EnvironmentDescription, at: At) -> None:
+    """Report problems in the programs and the leader lease of a simulated environment."""
     assert description.simulated is not None
     lint_programs(text, description, at)
     lint_lease(description.simulated.lease, description.services, at=at.below("simulated", "lease"))

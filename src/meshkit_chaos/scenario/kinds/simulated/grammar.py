@@ -1,4 +1,4 @@
-"""The keys of a simulated mesh."""
+"""The YAML schema of ``kind: simulated`` environment files."""
 
 from __future__ import annotations
 
@@ -28,6 +28,6 @@ class SimulatedText(Strict):
 
 
 class SimulationText(ProcessText):
-    """A whole document of `kind: simulated`. It may say how it would be started, so that one document serves both kinds."""
+    """An environment file of `kind: simulated`. It accepts the keys of `kind: process`, so one file can serve both."""
 
     simulated: SimulatedText | None = key("How the simulated system behaves (only `kind: simulated`).")

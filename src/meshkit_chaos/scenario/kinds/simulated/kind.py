@@ -1,4 +1,4 @@
-"""What can be done to the simulated mesh."""
+"""The capabilities of a simulated environment."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from meshkit_chaos.slo import Duration
 
 
 class SimulatedKind(EnvironmentKind):
-    """It has every lever, so that any scenario can be tried on it."""
+    """The kind for simulated systems. It supports every action, so that any scenario can be tried on it."""
 
     virtual = True
 
@@ -31,6 +31,7 @@ class SimulatedKind(EnvironmentKind):
         return True
 
     def refusals(self, scenario: Scenario, description: EnvironmentDescription) -> Iterator[PlanRefusal]:
+        """Reject an external metrics server, which cannot scrape a simulated environment."""
         external = description.metrics.external if description.metrics is not None else None
         if external is not None and external.sample_lag > Duration(0):
             reason = "an external server cannot scrape a simulated environment, so it needs `url` under `metrics`"

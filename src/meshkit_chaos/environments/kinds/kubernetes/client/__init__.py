@@ -1,1 +1,1 @@
-"""A small client of the Kubernetes API: kubeconfig, credentials, requests, watches and port-forward. It knows no mesh."""
+"""A small, general Kubernetes API client: kubeconfig, credentials, requests, watches and port-forward."""

@@ -1,6 +1,6 @@
-"""The verbs of the Kubernetes API, on paths and plain objects.
+"""The operations of the Kubernetes API, on URL paths and plain dictionaries.
 
-Raises ``ApiRefusal`` with the server's own words, and EnvironmentProblem where there is no answer.
+Raises ``ApiError`` with the server's own message, and EnvironmentProblem if the server does not respond.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ _TRIES: Final = 3
 _AGAIN_AFTER_S: Final = 0.1
 _LONGEST_RETRY_AFTER_S: Final = 4
 _WATCH_FOR_S: Final = 5
-"""Then objects are listed again, so a proxy that holds a watch back only makes things slower."""
+"""After this time the objects are listed again, so a proxy that buffers a watch only causes a delay."""
 _HINTS: Final = {
     "Unauthorized": "the cluster rejected these credentials: log in again",
     "is forbidden: User": "`meshkit-chaos env rbac` prints the required roles",
@@ -42,7 +42,7 @@ _HINTS: Final = {
 
 
 class ApiRefusal(EnvironmentProblem):
-    """The API server said no. ``status`` is HTTP's."""
+    """The API server rejected a request. ``status`` is the HTTP status code."""
 
     def __init__(self, asked: str, answer: httpx2.Response) -> None:
         self.status = answer.status_code
@@ -52,7 +52,7 @@ class ApiRefusal(EnvironmentProblem):
 
 
 def status_message(body: bytes) -> str:
-    """What a ``Status`` of the API server says, with its causes; empty for any other body."""
+    """Return the message and causes of a Kubernetes failure ``Status``, or "" for any other body."""
     try:
         found = msgspec.json.decode(body)
     except msgspec.DecodeError:
@@ -65,7 +65,7 @@ def status_message(body: bytes) -> str:
 
 
 class KubeApi:
-    """One cluster, as one user."""
+    """A client for the API of one Kubernetes cluster, authenticated as one user."""
 
     def __init__(self, locate: Callable[[], KubeContext], clock: Clock) -> None:
         self.connection = ApiConnection(locate, clock)
@@ -73,14 +73,17 @@ class KubeApi:
         self._ahead_s = 0.0
 
     def now(self) -> float:
-        """The server's time, to a second: runners whose clocks differ must agree on when a Lease has expired."""
+        """Return the API server's time in Unix seconds, accurate to a second.
+
+        Runners whose clocks differ must agree on when a Lease has expired.
+        """
         return self._clock.wall_ns() / 1e9 + self._ahead_s
 
     async def get(self, path: str, query: Mapping[str, str] | None = None) -> Object:
         return await self._object("GET", path, query=query)
 
     async def find(self, path: str, query: Mapping[str, str] | None = None) -> Object | None:
-        """None where there is no such object, or no such kind of object."""
+        """Return the object at a path, or None if the object or its resource type does not exist."""
         try:
             return await self.get(path, query)
         except ApiRefusal as refusal:
@@ -89,10 +92,11 @@ class KubeApi:
             return None
 
     async def items(self, path: str, labels: str = "") -> list[Object]:
+        """List the objects at a path, optionally filtered by a label selector. Empty if the path does not exist."""
         return list(at(await self.find(path, {"labelSelector": labels} if labels else None), "items", ()))
 
     async def log(self, pod: str, query: Mapping[str, str]) -> bytes:
-        """Empty where the pod is gone, or has no such log yet."""
+        """Return the log of the pod at this API path. Empty if the pod is gone or has no such log yet."""
         try:
             return await self.call("GET", f"{pod}/log", query=query)
         except ApiRefusal as refusal:
@@ -101,7 +105,7 @@ class KubeApi:
             return b""
 
     async def served(self, version: str) -> list[Object]:
-        """The resources of a group's version; none where the cluster does not have it."""
+        """Return the resource types that the cluster serves for an API group version. Empty if it lacks the version."""
         return list(at(await self.find(group_path(version)), "resources", ()))
 
     async def create(self, path: str, body: Object, query: Mapping[str, str] | None = None) -> Object:
@@ -114,7 +118,7 @@ class KubeApi:
         return await self._object("PATCH", path, body=body, query=query)
 
     async def delete(self, path: str, *, uid: str = "") -> None:
-        """With ``uid``, only that very object. One that is gone, or was replaced, counts as deleted."""
+        """Delete an object, only if it has this ``uid`` when one is given. A missing or replaced object counts as deleted."""
         options = {"apiVersion": "v1", "kind": "DeleteOptions", **({"preconditions": {"uid": uid}} if uid else {})}
         try:
             await self.call("DELETE", path, body=options)
@@ -123,7 +127,7 @@ class KubeApi:
                 raise
 
     async def until(self, path: str, selector: Mapping[str, str], holds: Callable[[list[Object]], bool]) -> None:
-        """List and watch until something holds of the objects. The caller sets the time limit."""
+        """List and watch objects until the predicate is true for them. The caller sets the timeout."""
         while True:
             listed = await self.get(path, selector)
             known = {name_of(one): one for one in at(listed, "items", ())}
@@ -140,10 +144,14 @@ class KubeApi:
             await asyncio.sleep(_AGAIN_AFTER_S)
 
     async def until_one(self, path: str, name: str, holds: Callable[[Object | None], bool]) -> None:
+        """Watch one named object until the predicate is true. The predicate gets None if the object does not exist."""
         await self.until(path, {"fieldSelector": f"metadata.name={name}"}, lambda found: holds(found[0] if found else None))
 
     async def _changes(self, path: str, query: Mapping[str, str]) -> AsyncGenerator[tuple[str, Object]]:
-        """Ends at any trouble, such as a 410 or a 504 inside the stream: listing again cures it, or tells what it is."""
+        """Yield the type and the object of each watch event.
+
+        The stream ends on any error, such as a 410 or 504 event. Listing again then either fixes the problem or reports it.
+        """
         target = f"{path}?{urlencode({**query, 'watch': 'true', 'timeoutSeconds': _WATCH_FOR_S})}"
         with contextlib.suppress(httpx2.HTTPError, msgspec.DecodeError):
             async with contextlib.aclosing(await self.connection.send("GET", target, headers={})) as answer:
@@ -156,6 +164,7 @@ class KubeApi:
     async def _object(
         self, method: str, path: str, *, body: Object | None = None, query: Mapping[str, str] | None = None
     ) -> Object:
+        """Send a request, and decode the response as a Kubernetes object."""
         try:
             return msgspec.json.decode(await self.call(method, path, body=body, query=query), type=dict)
         except msgspec.MsgspecError:
@@ -167,7 +176,10 @@ class KubeApi:
     async def call(
         self, method: str, path: str, *, body: Object | None = None, query: Mapping[str, str] | None = None
     ) -> bytes:
-        """The answer's body. Asked again after ``Retry-After``, and after a broken connection unless it is a POST."""
+        """Send a request to the API server, and return the response body.
+
+        The request is retried after ``Retry-After``, and after a broken connection unless it is a POST.
+        """
         target = f"{path}?{urlencode(query)}" if query else path
         for left in reversed(range(_TRIES)):
             try:
@@ -186,6 +198,7 @@ class KubeApi:
         raise ApiRefusal(f"{method} {path}", answer)
 
     async def _exchange(self, method: str, target: str, body: Object | None) -> httpx2.Response:
+        """Send one request without retries, read the response, and note the server's clock offset."""
         kind = "application/strategic-merge-patch+json" if method == "PATCH" else "application/json"
         content = b"" if body is None else json.dumps(body).encode()
         answer = await self.connection.send(method, target, headers={"Content-Type": kind}, content=content)

@@ -1,4 +1,4 @@
-"""Requests to one API server, with credentials that are renewed before they end, and once after a 401."""
+"""An authenticated connection to one API server. Credentials are renewed before they expire, and once after a 401."""
 
 from __future__ import annotations
 
@@ -17,13 +17,17 @@ from meshkit_chaos.environments.kinds.kubernetes.client.kubeconfig import KubeCo
 from meshkit_chaos.errors import EnvironmentProblem
 
 _TIMEOUT: Final = httpx2.Timeout(35, connect=10)
-"""A webhook may take 30 s, and the server's answer then says which one it was."""
+"""A webhook may take 30 s, and the server's response then identifies the slow webhook."""
 _PROXY: Final = "/proxy/"
 _LIMITS: Final = httpx2.Limits(max_connections=None, max_keepalive_connections=100, keepalive_expiry=30)
 
 
 class ApiConnection:
-    """``locate`` is asked with the first request: an environment whose kubeconfig is gone can still be opened and forgotten."""
+    """An authenticated HTTP connection to a Kubernetes API server.
+
+    ``locate`` is not called until the first request, so an environment whose kubeconfig is gone can still be opened and
+    removed.
+    """
 
     def __init__(self, locate: Callable[[], KubeContext], clock: Clock) -> None:
         self._locate = locate
@@ -34,10 +38,14 @@ class ApiConnection:
 
     @cached_property
     def context(self) -> KubeContext:
+        """The kubeconfig context of this connection, loaded on first use."""
         return self._locate()
 
     async def send(self, method: str, target: str, *, headers: Mapping[str, str], content: bytes = b"") -> httpx2.Response:
-        """An answer that is not read yet: close it. Raises httpx2.HTTPError, and EnvironmentProblem about credentials."""
+        """Send an authenticated request, and return the unread response, which the caller must close.
+
+        Raises httpx2.HTTPError, or EnvironmentProblem if the credentials cannot be obtained.
+        """
         credential = await self._current()
         answer = await self._send(credential, method, target, headers=headers, content=content)
         of_member = _PROXY in target and answer.headers.get("content-type") != "application/json"
@@ -63,21 +71,23 @@ class ApiConnection:
         return await client.send(request, stream=True)
 
     async def _current(self, refused: KubeCredential | None = None) -> KubeCredential:
+        """Return the cached credential, renewing it first if it has expired or is the ``rejected`` one."""
         credential = self._credential
         if credential is not None and credential is not refused and self._clock.wall_ns() / 1e9 < credential.good_until:
             return credential
         if self._renewal is None or self._renewal.done():
             self._renewal = asyncio.create_task(self._renew())
-        return await asyncio.shield(self._renewal)  # a plugin takes longer than the scrape that happens to need it first
+        return await asyncio.shield(self._renewal)  # a plugin outlasts the scrape that first needs it
 
     async def _renew(self) -> KubeCredential:
         self._credential = await fetch_credential(self.context, now=self._clock.wall_ns() / 1e9)
         return self._credential
 
     def _client(self, certificate: bytes, *, pod: str) -> httpx2.AsyncClient:
-        """A certificate belongs to connections, so a renewed one needs new ones.
+        """Return the cached HTTP client for a client certificate and a pod.
 
-        Each pod has connections of its own: requests to a frozen one would use up those that are ready for the others.
+        A certificate is bound to its connections, so a renewed certificate needs new ones. Each pod has its own connections, so
+        that requests to a frozen pod do not use up the idle connections of the others.
         """
         if (certificate, pod) not in self._clients:
             cluster = self.context.cluster
@@ -85,7 +95,7 @@ class ApiConnection:
                 self._clients[certificate, pod] = httpx2.AsyncClient(
                     verify=cluster_tls(cluster, certificate),
                     proxy=cluster.proxy_url or None,
-                    trust_env=httpx2.URL(cluster.server).host not in {"localhost", "127.0.0.1", "::1"},  # as kubectl
+                    trust_env=httpx2.URL(cluster.server).host not in {"localhost", "127.0.0.1", "::1"},  # as kubectl does
                     headers={"User-Agent": "meshkit-chaos"},
                     timeout=_TIMEOUT,
                     limits=_LIMITS,

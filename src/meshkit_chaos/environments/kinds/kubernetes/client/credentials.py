@@ -1,4 +1,4 @@
-"""What is shown to the API server, and until when it is good: a token or a certificate, from a file or from a cloud's plugin.
+"""Credentials for the API server and their expiry: a token or a certificate, from a file or an exec plugin.
 
 Raises EnvironmentProblem, because credentials are also renewed in the middle of a run.
 """
@@ -26,13 +26,16 @@ from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.text_files import plain_utf8
 
 _REREAD_AFTER_S: Final = 60
-"""The kubelet replaces a pod's token long before it ends."""
+"""The kubelet rotates a pod's token long before it expires."""
 _RENEW_EARLY_S: Final = 10
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class KubeCredential:
-    """``certificate``: a chain and its key, as PEM. ``good_until``: in seconds of the wall clock."""
+    """An Authorization header, a client certificate or both, for the API server.
+
+    ``certificate`` is a PEM chain with its key. ``expires_at`` is in Unix seconds.
+    """
 
     authorization: str = field(default="", repr=False)
     certificate: bytes = field(default=b"", repr=False)
@@ -51,7 +54,7 @@ class _ExecCredential(msgspec.Struct):
 
 
 async def fetch_credential(context: KubeContext, *, now: float) -> KubeCredential:
-    """As kubectl chooses: a token's file before a token, and either before a plugin."""
+    """Load the user's credential with kubectl's precedence: a token file, then a token, then an exec plugin."""
     user = context.user
     chain = _contents(user.client_certificate_data, user.client_certificate, "client certificate")
     certificate = chain and b"\n".join((chain, _contents(user.client_key_data, user.client_key, "client key")))
@@ -68,18 +71,19 @@ async def fetch_credential(context: KubeContext, *, now: float) -> KubeCredentia
     return KubeCredential(
         authorization=_bearer(issued.token),
         certificate=f"{issued.client_certificate_data}\n{issued.client_key_data}".strip().encode(),
-        good_until=ends if ends - now <= _RENEW_EARLY_S else ends - _RENEW_EARLY_S,  # a plugin may give the same one again
+        good_until=ends if ends - now <= _RENEW_EARLY_S else ends - _RENEW_EARLY_S,  # a plugin may return the same one
     )
 
 
 def _bearer(token: str) -> str:
     token = token.strip()
-    if not (token.isascii() and token.isprintable()):  # the HTTP library's own complaint would quote it
+    if not (token.isascii() and token.isprintable()):  # the HTTP library's error would quote the token
         raise EnvironmentProblem("the kubeconfig's token contains a line break or another invalid character")
     return f"Bearer {token}" if token else ""
 
 
 async def _ask(plugin: ExecPlugin, cluster: ClusterEntry) -> _Issued:
+    """Run a kubeconfig's credential plugin, and return the token or certificate that it issues."""
     what = f"the kubeconfig's plugin {plugin.command!r}"
     if plugin.interactive_mode == "Always":
         raise EnvironmentProblem(
@@ -107,15 +111,15 @@ async def _ask(plugin: ExecPlugin, cluster: ClusterEntry) -> _Issued:
 
 @lru_cache(maxsize=4)
 def cluster_tls(cluster: ClusterEntry, certificate: bytes) -> ssl.SSLContext:
-    """Whom to trust, and what to show."""
+    """Build a TLS context that trusts the cluster's CA and presents the client certificate, if there is one."""
     try:
         authority = _authority(cluster).decode()
         tls = ssl.create_default_context(cadata=authority) if authority else httpx2.create_ssl_context()
-        tls.verify_flags &= ~ssl.VERIFY_X509_STRICT  # Python 3.13 demands extensions that older clusters' authorities lack
+        tls.verify_flags &= ~ssl.VERIFY_X509_STRICT  # Python 3.13 requires extensions that older cluster CAs lack
         if cluster.insecure_skip_tls_verify:
             tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE
         if certificate:
-            with os.fdopen(memfd_create("client-key"), "wb", buffering=0) as file:  # ssl reads only files; this is on no disk
+            with os.fdopen(memfd_create("client-key"), "wb", buffering=0) as file:  # ssl reads only files; keep it off disk
                 file.write(certificate)
                 tls.load_cert_chain(f"/proc/self/fd/{file.fileno()}", password="")
     except (ssl.SSLError, ValueError) as error:
@@ -130,6 +134,7 @@ def _authority(cluster: ClusterEntry) -> bytes:
 
 
 def _contents(data: str, path: str, what: str) -> bytes:
+    """Return a kubeconfig value that is given either inline as base64 ``data`` or as a file ``path``."""
     try:
         return base64.b64decode(data) if data or not path else Path(path).read_bytes()
     except ValueError:

@@ -1,7 +1,7 @@
-"""Which cluster is meant, and as whom: a kubeconfig as kubectl reads it, or the account of the pod that this runs in.
+"""Loads the cluster and the user from a kubeconfig as kubectl does, or from the current pod's service account.
 
-Takes the variables of the process and the name of a context; gives the entries of that context, with absolute paths. Raises
-CannotRun. No message quotes the file, which holds credentials.
+The input is the process's environment variables and a context name. The result is that context's entries, with absolute paths.
+Raises CannotRun. No message quotes the file, because it holds credentials.
 """
 
 from __future__ import annotations
@@ -23,6 +23,8 @@ T = TypeVar("T")
 
 
 class ClusterEntry(Struct, frozen=True, kw_only=True, rename="kebab", omit_defaults=True):
+    """A ``cluster`` entry of a kubeconfig: the API server's address and TLS settings."""
+
     server: str
     certificate_authority: str = ""
     certificate_authority_data: str = ""
@@ -49,7 +51,7 @@ class ExecPlugin(Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class UserEntry(Struct, frozen=True, kw_only=True, rename="kebab"):
-    """Who asks. ``as_user`` and ``as_groups``: whom they impersonate."""
+    """A ``user`` entry of a kubeconfig. ``as_user`` and ``as_groups`` are the identities to impersonate."""
 
     client_certificate: str = ""
     client_certificate_data: str = ""
@@ -69,7 +71,7 @@ class UserEntry(Struct, frozen=True, kw_only=True, rename="kebab"):
 
 
 class KubeContext(Struct, frozen=True, kw_only=True):
-    """``name`` is empty for the account of a pod."""
+    """A resolved kubeconfig context: a cluster and a user. ``name`` is empty for a pod's service account."""
 
     name: str
     cluster: ClusterEntry
@@ -77,7 +79,7 @@ class KubeContext(Struct, frozen=True, kw_only=True):
 
     @property
     def inside(self) -> bool:
-        """Whether this process runs in that cluster."""
+        """Whether this process runs inside the context's cluster."""
         return not self.name
 
 
@@ -87,7 +89,7 @@ class _ContextEntry(Struct, frozen=True):
 
 
 class _File(Struct, frozen=True, rename="kebab"):
-    """Entries are only looked into once they are chosen: a broken one of another cluster is in nobody's way."""
+    """One kubeconfig file. Entries are validated only when selected, so a broken entry of another cluster is harmless."""
 
     current_context: str = ""
     clusters: tuple[dict[str, Any], ...] = ()
@@ -96,14 +98,15 @@ class _File(Struct, frozen=True, rename="kebab"):
 
 
 def kubeconfig_paths(variables: Mapping[str, str]) -> tuple[Path, ...]:
+    """Return the kubeconfig files to read: the paths in ``KUBECONFIG``, or else ``~/.kube/config``."""
     named = [Path(path).absolute() for path in variables.get("KUBECONFIG", "").split(os.pathsep) if path]
     return tuple(named) or (Path(variables.get("HOME", "/")) / ".kube" / "config",)
 
 
 def load_context(name: str, variables: Mapping[str, str], *, account: Path = POD_ACCOUNT) -> KubeContext:
-    """The context of that name, or the current one. Of several files, the first to say something wins."""
+    """Load the named kubeconfig context, or the current one. With several files, the first definition wins."""
     paths = kubeconfig_paths(variables)
-    files = [(path, _read(path)) for path in paths if os.path.exists(path)]  # noqa: PTH110  # Path.exists raises for a closed home
+    files = [(path, _read(path)) for path in paths if os.path.exists(path)]  # noqa: PTH110  # Path.exists raises if HOME is unreadable
     if not files and not name and "KUBERNETES_SERVICE_HOST" in variables:
         return _of_pod(variables, account)
     if not files:
@@ -127,6 +130,7 @@ def load_context(name: str, variables: Mapping[str, str], *, account: Path = POD
 
 
 def _of_pod(variables: Mapping[str, str], account: Path) -> KubeContext:
+    """Build the context for the service account of the pod that this process runs in."""
     host, port = variables["KUBERNETES_SERVICE_HOST"], variables.get("KUBERNETES_SERVICE_PORT", "443")
     server = f"https://[{host}]:{port}" if ":" in host else f"https://{host}:{port}"
     cluster = ClusterEntry(server=server, certificate_authority=str(account / "ca.crt"))
@@ -146,14 +150,14 @@ def _read(path: Path) -> _File:
 
 
 def _without_nulls(value: Any) -> Any:
-    """kubectl writes ``env: null`` and the like for what is not set."""
+    """Remove null values from mappings recursively, because kubectl writes ``env: null`` for unset fields."""
     if isinstance(value, dict):
         return {key: _without_nulls(below) for key, below in value.items() if below is not None}
     return [_without_nulls(below) for below in value] if isinstance(value, list) else value
 
 
 def _entry(files: Sequence[tuple[Path, _File]], section: str, name: str, shape: type[T]) -> tuple[T, Path]:
-    """The first one of that name, and the folder that its paths are relative to."""
+    """Return the first cluster, user or context with this name, and the directory that its paths are relative to."""
     entries = [(path, entry) for path, file in files for entry in getattr(file, f"{section}s")]
     for path, entry in entries:
         if entry.get("name") == name:
@@ -181,4 +185,5 @@ def _anchored(user: UserEntry, folder: Path) -> UserEntry:
 
 
 def _beside(folder: Path, path: str) -> str:
+    """Return the path resolved against a directory, or "" if the path is empty."""
     return str(folder / path) if path else ""

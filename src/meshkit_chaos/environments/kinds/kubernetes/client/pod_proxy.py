@@ -1,7 +1,7 @@
-"""HTTP to a pod through the API server's proxy.
+"""HTTP requests to a pod through the API server's proxy.
 
-An answer that is not read to its end costs its connection, and the next request a TLS handshake, which may be all the time
-that a probe has. So short answers are always read, and a request that was given up goes on for a moment.
+A response that is not read completely closes its connection. The next request then needs a TLS handshake, which may use up a
+probe's whole timeout. Short responses are therefore always read, and a cancelled request continues briefly.
 """
 
 from __future__ import annotations
@@ -25,14 +25,14 @@ _LINGER_S: Final = 3
 
 
 class PodProxy:
-    """Keeps the requests that were given up, to end them with the rest."""
+    """Sends HTTP requests to pods through the API server, and tracks cancelled requests so that ``close`` can end them."""
 
     def __init__(self, connection: ApiConnection) -> None:
         self._connection = connection
         self._abandoned: set[asyncio.Task[None]] = set()
 
     async def send(self, namespace: str, pod: str, request: httpx2.Request) -> httpx2.Response:
-        """The pod's answer. What the API server says in its place is raised as a connection that failed."""
+        """Return the pod's response. An error from the API server itself is raised as a connection failure."""
         target = PODS.path(namespace, f"{pod}:{request.url.port or 80}", "proxy") + request.url.raw_path.decode()
         asking = asyncio.create_task(self._ask(target, request))
         try:
@@ -44,10 +44,11 @@ class PodProxy:
             raise
 
     async def _ask(self, target: str, request: httpx2.Request) -> httpx2.Response:
+        """Send a request to a proxy path of the API server, and read the response completely if it is short."""
         headers = {name: value for name, value in request.headers.items() if name not in _OF_ONE_HOP}
         try:
             answer = await self._connection.send(request.method, target, headers=headers, content=await request.aread())
-        except (httpx2.HTTPError, EnvironmentProblem) as error:  # it reports a pod that does not answer with a status
+        except (httpx2.HTTPError, EnvironmentProblem) as error:  # an unresponsive pod yields a status instead
             instrument_failed(f"the API server failed: {str(error) or type(error).__name__}")
             raise
         if int(answer.headers.get("content-length", _SHORT)) >= _SHORT:
@@ -61,13 +62,14 @@ class PodProxy:
         return httpx2.Response(answer.status_code, stream=httpx2.ByteStream(body), headers=answer.headers)
 
     async def close(self) -> None:
-        await asyncio.sleep(0)  # one that has not begun would not pass its cancellation on
+        await asyncio.sleep(0)  # a task that has not started would not pass on its cancellation
         for task in self._abandoned:
             task.cancel()
         await asyncio.gather(*self._abandoned, return_exceptions=True)
 
 
 async def _drain(asking: asyncio.Task[httpx2.Response]) -> None:
+    """Read and discard the response to a cancelled request, so that its connection can be reused."""
     with contextlib.suppress(OSError, httpx2.HTTPError, EnvironmentProblem):
         async with asyncio.timeout(_LINGER_S), contextlib.aclosing(await asking) as answer:
             async for _ in answer.aiter_raw():

@@ -1,7 +1,7 @@
-"""A TCP connection into a pod, over a WebSocket of the API server: ``kubectl port-forward`` without a process or a local port.
+"""TCP connections to a pod over an API server WebSocket: ``kubectl port-forward`` without a process or local port.
 
-The first byte of each message names its channel: 0 is data, 1 an error. Each channel begins with the port's number, two bytes.
-The caller gets one end of a socket pair, so TLS and everything else work on it as on any connection.
+The first byte of each message is its channel: 0 for data, 1 for errors. Each channel starts with the two-byte port number. The
+caller gets one end of a socket pair, so TLS and other protocols work as on any connection.
 """
 
 from __future__ import annotations
@@ -33,22 +33,25 @@ ERROR: Final = b"\1"
 _PIECE: Final = 65536
 _ABOUT_THE_POD: Final = frozenset({HTTPStatus.BAD_REQUEST, HTTPStatus.NOT_FOUND})
 _POD_IS_GONE: Final = ("sandbox", "not found", "not running")
-"""A kubelet passes these on from the container runtime, with status 500."""
+"""Errors of the container runtime, which the kubelet passes on with status 500."""
 
 
 class _NoTunnel(ConnectionError):
-    """The API server or the kubelet failed, which says nothing about the pod."""
+    """The API server or the kubelet failed to open a port-forward, so the state of the pod is unknown."""
 
 
 class PortForwarder:
-    """Keeps the tunnels that are open, to end them with the rest."""
+    """Opens port-forward tunnels to pods, and tracks them so that ``close`` can end them."""
 
     def __init__(self, connection: ApiConnection) -> None:
         self._connection = connection
         self._tunnels: set[asyncio.Task[None]] = set()
 
     async def connect(self, namespace: str, pod: str, port: int) -> Streams:
-        """Raises OSError. That nobody listens in the pod is only known later: reading raises it."""
+        """Open a TCP connection to a pod's port. Raises OSError.
+
+        If nothing listens on the port, the error is raised only by the first read.
+        """
         try:
             with instrument_time(f"the port-forward to {pod}"):
                 answer = await self._upgrade(namespace, pod, port)
@@ -66,11 +69,12 @@ class PortForwarder:
         return reader, writer
 
     async def ping(self, namespace: str, pod: str, port: int) -> None:
-        """Return once the API server and the kubelet have answered, even if only that the pod is gone. Raises OSError."""
+        """Check that the API server and the kubelet respond, even if only to report that the pod is gone. Raises OSError."""
         with contextlib.suppress(ConnectionRefusedError):
             await (await self._upgrade(namespace, pod, port)).aclose()
 
     async def _upgrade(self, namespace: str, pod: str, port: int) -> httpx2.Response:
+        """Request a port-forward to a pod, and return the response that was upgraded to a WebSocket."""
         target = f"{PODS.path(namespace, pod, 'portforward')}?ports={port}"
         headers = {
             "Connection": "Upgrade",
@@ -97,7 +101,10 @@ class PortForwarder:
 
 
 class _Tunnel:
-    """Carries bytes both ways until either side ends. ``reader``: the caller's, which is told of an error."""
+    """Relays bytes between a local socket and a port-forward WebSocket until either side closes.
+
+    ``reader`` is the caller's stream, which receives any error.
+    """
 
     def __init__(self, answer: httpx2.Response, far: socket.socket) -> None:
         self._answer, self._far = answer, far
@@ -110,6 +117,7 @@ class _Tunnel:
         self.reader: asyncio.Future[asyncio.StreamReader] = self._loop.create_future()
 
     async def carry(self) -> None:
+        """Copy data in both directions until one side ends, then close both."""
         ways = [asyncio.create_task(self._to_pod()), asyncio.create_task(self._from_pod())]
         try:
             await asyncio.wait(ways, return_when=asyncio.FIRST_COMPLETED)
@@ -117,7 +125,7 @@ class _Tunnel:
             for way in ways:
                 way.cancel()
             with self._far:
-                await asyncio.gather(*ways, return_exceptions=True)  # however it broke, the caller sees the connection end
+                await asyncio.gather(*ways, return_exceptions=True)  # on any failure, the caller sees the connection end
             await self._answer.aclose()
 
     async def _to_pod(self) -> None:
@@ -140,13 +148,14 @@ class _Tunnel:
                         message = b""
 
     async def _deliver(self, channel: bytes, data: bytes) -> None:
+        """Pass one WebSocket message to the caller: data to its socket, or an error to its reader."""
         if channel not in self._begun:
             self._begun.add(channel)
             data = data[2:]
         if data and channel == DATA:
             self._answered = True
             await self._loop.sock_sendall(self._far, data)
-        elif data and not self._answered:  # a later error would take away what the caller has not read yet
+        elif data and not self._answered:  # a later error would discard data that is still unread
             (await self.reader).set_exception(ConnectionRefusedError(data.decode(errors="replace")))
 
     async def _write(self, data: bytes) -> None:

@@ -1,4 +1,4 @@
-"""The kinds of objects that are used, and where the API server keeps them. Objects stay the JSON that they are there."""
+"""The Kubernetes resource types that this tool uses, their API paths, and accessors for their JSON objects."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ Object = dict[str, Any]
 
 @dataclass(frozen=True, slots=True)
 class ApiResource:
-    """One kind of object. ``version`` is with its group, as in ``apiVersion``."""
+    """A Kubernetes resource type. ``version`` includes the API group, as in ``apiVersion``."""
 
     version: str
     kind: str
@@ -20,17 +20,21 @@ class ApiResource:
 
     @property
     def group(self) -> str:
+        """The API group, which is empty for core resources."""
         return self.version.rpartition("/")[0]
 
     def path(self, namespace: str = "", name: str = "", below: str = "") -> str:
+        """Return the API path of the collection, of one named object, or of an object's subresource."""
         parts = (*(("namespaces", namespace) if namespace else ()), self.plural, name, below)
         return "/".join((group_path(self.version), *(quote(part, safe=":") for part in parts if part)))
 
     def new(self, metadata: Object, **fields: object) -> Object:
+        """Return a new object of this resource type, with the given metadata and top-level fields."""
         return {"apiVersion": self.version, "kind": self.kind, "metadata": metadata, **fields}
 
 
 def group_path(version: str) -> str:
+    """Return the API path of a group version, such as ``/apis/apps/v1`` or ``/api/v1``."""
     return f"/apis/{version}" if "/" in version else f"/api/{version}"
 
 
@@ -50,13 +54,17 @@ WORKLOADS: Final = {
 
 
 def at(found: Any, path: str, default: Any = None) -> Any:
-    """What stands at ``status.podIP``. The API server leaves out whatever is empty."""
+    """Return the value at a dotted path such as ``status.podIP``, or the default if it is missing.
+
+    The API server omits empty fields.
+    """
     for key in path.split("."):
         found = found.get(key) if isinstance(found, dict) else None
     return default if found is None else found
 
 
 def name_of(found: Object) -> str:
+    """Return an object's ``metadata.name``."""
     return str(found["metadata"]["name"])
 
 
@@ -65,4 +73,5 @@ def timestamp(seconds: float) -> str:
 
 
 def seconds_of(stamp: str) -> float:
+    """Convert an RFC 3339 timestamp to Unix seconds."""
     return datetime.fromisoformat(stamp).timestamp()

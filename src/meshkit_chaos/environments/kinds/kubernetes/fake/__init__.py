@@ -1,5 +1,5 @@
-"""The public fake of a cluster: an API server on loopback whose pods are the members of another environment.
+"""A public fake Kubernetes cluster: an API server on loopback whose pods are the members of another environment.
 
-It checks requests against Kubernetes' published schemas, which needs the package ``kubernetes-validate``. It runs no container
-and evaluates no admission policy; what it does in their place was recorded from Kubernetes 1.36 with Chaos Mesh.
+It validates requests against the published Kubernetes schemas, which needs the package ``kubernetes-validate``. It runs no
+containers and evaluates no admission policies. Its behaviour in their place was recorded from Kubernetes 1.36 with Chaos Mesh.
 """

@@ -1,4 +1,4 @@
-"""What a fake cluster refuses: by roles, by the published schemas, and as Chaos Mesh's webhook and our admission policy do."""
+"""Request validation in the fake cluster: RBAC, the published schemas, Chaos Mesh's webhook and our admission policy."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ _Bytes = Annotated[int, Meta(ge=1, lt=2**31)]
 
 
 class _Closed(Struct, forbid_unknown_fields=True, rename="camel"):
-    """Of Chaos Mesh's objects, only the fields that are sent are known."""
+    """The base for Chaos Mesh specs, which accept only the fields that this tool sends."""
 
 
 class _Selector(_Closed):
@@ -45,17 +45,23 @@ class _Selector(_Closed):
 
 
 class _Selection(_Closed):
+    """The part of a Chaos Mesh spec that selects pods."""
+
     mode: Literal["all"]
     selector: _Selector
 
 
 class _Reorder(_Closed):
+    """The packet reordering settings of a NetworkChaos."""
+
     reorder: str
     correlation: str
     gap: int
 
 
 class _Delay(_Closed):
+    """The latency settings of a NetworkChaos."""
+
     latency: _Span
     jitter: _Span
     correlation: str
@@ -63,6 +69,8 @@ class _Delay(_Closed):
 
 
 class _Bandwidth(_Closed):
+    """The rate limit settings of a NetworkChaos."""
+
     rate: str
     buffer: _Bytes
     limit: _Bytes
@@ -88,7 +96,10 @@ class _LinkFault(_Selection):
 
 @cache
 def published_schemas() -> dict[tuple[str, str], Object]:
-    """By version and kind. Read once: the package's own function reads them for every object."""
+    """Return the Kubernetes JSON schemas by API version and kind.
+
+    The result is cached, because the package's own function rereads the schemas for every object.
+    """
     package = find_spec("kubernetes_validate")
     if package is None or package.origin is None:
         raise CannotRun("the fake cluster needs the schemas of Kubernetes", hint="pip install kubernetes-validate")
@@ -101,7 +112,7 @@ def published_schemas() -> dict[tuple[str, str], Object]:
 
 
 def check_schema(one: Object) -> None:
-    """Raises StatusFailure, also for a field that the schema does not know."""
+    """Raise StatusFailure if an object violates its schema or has an unknown field."""
     try:
         if one["apiVersion"] == POD_CHAOS.version:
             check_schema({"apiVersion": "v1", "kind": "ConfigMap", "metadata": one["metadata"]})
@@ -121,7 +132,7 @@ def _invalid(one: Object, why: str) -> StatusFailure:
 
 
 async def admit(one: Object, behaviour: ClusterBehaviour) -> None:
-    """Of an object that is to be created. Raises StatusFailure."""
+    """Run the admission checks for an object that is about to be created. Raises StatusFailure."""
     check_schema(one)
     if behaviour.baseline and at(one, "spec.hostPID"):
         raise StatusFailure(403, "Forbidden", 'the pod violates PodSecurity "baseline:latest": hostPID=true')
@@ -144,7 +155,7 @@ async def admit(one: Object, behaviour: ClusterBehaviour) -> None:
 
 
 def is_allowed(objects: ClusterObjects, user: str, right: AccessRight) -> bool:
-    """By the roles that are bound to a service account. Anybody may ask what they may do."""
+    """Return whether the roles bound to a service account grant a right. Every user may review their own access."""
     if user == ADMINISTRATOR or right.resource == "selfsubjectaccessreviews":
         return True
     bindings = objects.all("ClusterRoleBinding") + (objects.all("RoleBinding", right.namespace) if right.namespace else [])

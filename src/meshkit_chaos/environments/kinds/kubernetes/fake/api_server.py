@@ -1,4 +1,4 @@
-"""The fake API server: who asks, whether they may, and the verbs on objects."""
+"""The fake API server: authentication, authorisation, and the operations on objects."""
 
 from __future__ import annotations
 
@@ -38,12 +38,15 @@ _RESOURCES: Final = (
     ),
 )
 OF_THE_CLUSTER: Final = ("Namespace", "Cluster", "Validating", "SelfSubject")
-"""How the kinds begin that are in no namespace."""
+"""The prefixes of the kinds that do not belong to a namespace."""
 _WATCH_ERRORS: Final = {410: ("Expired", "too old resource version"), 504: ("Timeout", "Too large resource version")}
 
 
 class FakeApiServer:
-    """``users``: by their tokens. ``asked``: every right that a request needed, in order."""
+    """An HTTP server that imitates the Kubernetes API.
+
+    ``users`` maps tokens to user names. ``asked`` records every right that a request needed, in order.
+    """
 
     def __init__(self, objects: ClusterObjects, node: FakeNode) -> None:
         self.users: dict[str, str] = {}
@@ -52,6 +55,7 @@ class FakeApiServer:
         self._subresources = FakeSubresources(objects, node).by_name
 
     async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        """Handle the requests on one client connection until it closes."""
         try:
             while not writer.is_closing():
                 asked = await ApiExchange.read((reader, writer), self._objects.now)
@@ -61,12 +65,13 @@ class FakeApiServer:
                     asked.answer(failure.status, failure.code)
             await writer.wait_closed()
         except (OSError, asyncio.IncompleteReadError):
-            pass  # the client has gone
+            pass  # the client disconnected
         finally:
-            with contextlib.suppress(AttributeError):  # Python 3.11.2 raises it for TLS that is closed already
+            with contextlib.suppress(AttributeError):  # Python 3.11.2 raises it if TLS is already closed
                 writer.transport.abort()
 
     async def _answer(self, asked: ApiExchange) -> None:
+        """Authenticate, authorise and route one request, and send its response."""
         await self._objects.until(lambda: not self._behaviour.stalled)
         user = self._user(asked)
         if self._behaviour.throttled:
@@ -100,12 +105,14 @@ class FakeApiServer:
         return asked.answer(self._act(asked, served[plural], right))
 
     def _user(self, asked: ApiExchange) -> str:
+        """Return the user of a request, from its certificate or token. Raises a 401 StatusFailure otherwise."""
         user = asked.common_name or self.users.get(asked.headers.get("authorization", "").removeprefix("Bearer "))
         if not user:
             raise StatusFailure(401, "Unauthorized", "Unauthorized")
         return asked.headers.get("impersonate-user", user) if user == ADMINISTRATOR else user
 
     def _served(self, version: str) -> dict[str, ApiResource]:
+        """Return the resource types that the fake cluster serves for an API version, by plural name."""
         installed = {
             resources.POD_CHAOS.version: self._behaviour.chaos_mesh != "absent",
             resources.POD_METRICS.version: self._behaviour.metrics_server,
@@ -114,6 +121,7 @@ class FakeApiServer:
         return served | ({"pods/resize": resources.PODS} if version == "v1" and self._behaviour.resizes else {})
 
     async def _create(self, asked: ApiExchange, namespace: str, user: str) -> Object:
+        """Handle a create request: validate and store the object, or evaluate an access review."""
         one = asked.body
         if namespace and one["metadata"].setdefault("namespace", namespace) != namespace:
             raise StatusFailure(400, "BadRequest", "the namespace of the object does not match that of the request")
@@ -126,6 +134,7 @@ class FakeApiServer:
         return one if "dryRun" in asked.query else self._objects.create(one)
 
     def _act(self, asked: ApiExchange, resource: ApiResource, right: AccessRight) -> Object:
+        """Handle a get, list, update or delete request, and return the response object."""
         objects = self._objects
         if right.verb == "list":
             items = [one for one in objects.all(resource.kind, right.namespace) if _is_selected(one, asked)]
@@ -144,6 +153,7 @@ class FakeApiServer:
         return objects.replace(one, asked.body) if right.verb == "update" else one
 
     async def _watch(self, asked: ApiExchange, kind: str, namespace: str) -> AsyncIterator[Object]:
+        """Yield the watch events for one kind in a namespace, until the watch times out or the client disconnects."""
         if self._behaviour.watch_errors:
             code = self._behaviour.watch_errors.pop(0)
             yield {"type": "ERROR", "object": StatusFailure(code, *_WATCH_ERRORS[code]).status}
@@ -166,7 +176,7 @@ class FakeApiServer:
 
 
 def _is_selected(one: Object, asked: ApiExchange) -> bool:
-    """Of selectors it knows only equality."""
+    """Return whether an object matches the request's label and field selectors. Only equality is supported."""
     has = {
         f"{key}={value}" for key, value in {**at(one, "metadata.labels", {}), "metadata.name": at(one, "metadata.name")}.items()
     }

@@ -1,4 +1,4 @@
-"""What a fake cluster has installed, how slow it is, and what goes wrong in it. All of it may be changed while it runs."""
+"""Settings of the fake cluster: its installed components, delays and failures. All can change while it runs."""
 
 from __future__ import annotations
 
@@ -8,12 +8,15 @@ from typing import Literal
 
 @dataclass(slots=True, kw_only=True)
 class ClusterBehaviour:
-    """The times are those of a real cluster with one node.
+    """The installed components, delays and simulated failures of a fake cluster.
 
-    ``chaos_mesh``: with ``hung`` its controller does nothing; with ``no netem`` faults that need it never inject and never go.
-    ``least_ready``: a disruption budget. ``baseline``: Pod Security refuses helpers. ``watch_errors``: 410 or 504 for each
-    of the next watches. ``throttled``: so many requests get 429. ``ahead_s``: its clock, which ends durations and Leases.
-    ``stalled``: the API server does not respond. ``cpu_demand`` and ``memory_demand``: a container meets any limit below these.
+    The default delays are those of a real single-node cluster.
+
+    With ``chaos_mesh="hung"`` the controller does nothing, and with ``"no netem"`` faults that need netem are never injected
+    and never removed. ``least_ready`` is a disruption budget. ``baseline`` makes Pod Security reject helper pods.
+    ``watch_errors`` lists a status, 410 or 504, for each of the next watches. ``throttled`` is the number of requests that get
+    a 429. ``ahead_s`` advances the cluster's clock, which ends durations and Leases. ``stalled`` stops the API server from
+    responding. A container reaches any limit below ``cpu_demand`` or ``memory_demand``.
     """
 
     chaos_mesh: Literal["works", "absent", "hung", "no netem", "webhook down"] = "works"

@@ -1,7 +1,7 @@
-"""Chaos Mesh in a fake cluster: its faults pull the levers of the environment behind the pods.
+"""A fake Chaos Mesh controller, which injects faults by running actions on the environment behind the pods.
 
-As the real one, it is late, counts a duration from creation, keeps a deleted fault until it is recovered, and goes on saying
-``AllInjected`` of a pod that was replaced.
+Like the real controller, it acts with a delay, counts a duration from creation, keeps a deleted fault until it has recovered,
+and keeps reporting ``AllInjected`` for a pod that was replaced.
 """
 
 from __future__ import annotations
@@ -17,6 +17,8 @@ from meshkit_chaos.slo import Duration, Ratio
 
 
 def policy_of(spec: Object) -> LinkPolicy:
+    """Convert a NetworkChaos spec to a link policy."""
+
     def share(path: str) -> Ratio:
         return Ratio.parse(f"{at(spec, path, 0)}%")
 
@@ -33,13 +35,14 @@ def policy_of(spec: Object) -> LinkPolicy:
 
 
 class FakeChaosMesh:
-    """A fault has one pod, as ours have."""
+    """A fake controller for PodChaos and NetworkChaos objects. Like this tool's faults, each must select one pod."""
 
     def __init__(self, objects: ClusterObjects, node: FakeNode) -> None:
         self._objects, self._node, self._behaviour = objects, node, objects.behaviour
         objects.controllers.update(PodChaos=self._run, NetworkChaos=self._run)
 
     async def _run(self, fault: Object) -> None:
+        """Take one chaos object through selection, injection, recovery and removal."""
         objects = self._objects
         await objects.until(lambda: self._behaviour.chaos_mesh != "hung")
         pods = self._selected(fault["spec"])
@@ -59,11 +62,13 @@ class FakeChaosMesh:
         return [pod for place in named if (pod := self._objects.find("Pod", *place)) and self._node.member_of(pod)]
 
     def _is_over(self, fault: Object) -> bool:
+        """Return whether a fault has expired or been deleted. Always false while the controller is hung."""
         lasting = Duration.parse(fault["spec"]["duration"]).seconds if "duration" in fault["spec"] else math.inf
         expired = self._objects.now() >= seconds_of(fault["metadata"]["creationTimestamp"]) + lasting
         return self._behaviour.chaos_mesh != "hung" and (expired or not self._objects.lives(fault))
 
     def _say(self, fault: Object, failure: str = "", **true: bool) -> None:
+        """Set a chaos object's status conditions, and add a failure event if a message is given."""
         conditions = [
             {"type": name, "status": str(true.get(name, False))} for name in ("Selected", "AllInjected", "AllRecovered")
         ]
@@ -76,6 +81,7 @@ class FakeChaosMesh:
         self._say(fault, Selected=True, AllInjected=True)
 
     async def _hold(self, fault: Object, pod: Object) -> None:
+        """Replace the pod's image with the pause image until the fault ends."""
         container = pod["spec"]["containers"][0]
         image, container["image"] = container["image"], STAND_IN
         self._objects.touch(pod)
@@ -85,6 +91,7 @@ class FakeChaosMesh:
         self._objects.touch(pod)
 
     async def _shape(self, fault: Object, pod: Object) -> None:
+        """Apply a NetworkChaos to the member behind a pod, and remove it when the fault ends."""
         objects, node, policy = self._objects, self._node, policy_of(fault["spec"])
         member, receivers = node.member_of(pod), self._selected(fault["spec"].get("target", {}))
         lacks_netem = self._behaviour.chaos_mesh == "no netem" and not (policy.cut or policy.rate)
@@ -107,6 +114,7 @@ class FakeChaosMesh:
             objects.touch(network)
 
     def _add_rule(self, pod: Object, peers: list[Object], *, source: str, table: str) -> Object:
+        """Add a fault's rule and peer addresses to the pod's PodNetworkChaos object, and return that object."""
         network = self._objects.find(POD_NETWORKS.kind, pod["metadata"]["namespace"], name_of(pod))
         network = network or self._objects.create(POD_NETWORKS.new({"name": name_of(pod), **owned_by(pod)}, spec={}))
         addresses = [f"{one['status']['podIP']}/32" for one in peers]

@@ -1,4 +1,4 @@
-"""A whole fake cluster on loopback, with TLS, and kubeconfigs that lead to it."""
+"""A complete fake Kubernetes cluster on loopback, with TLS and kubeconfig files for it."""
 
 from __future__ import annotations
 
@@ -29,7 +29,10 @@ from meshkit_chaos.scenario.environment import EnvironmentDescription
 
 
 class FakeCluster:
-    """``backing``: a deployed environment whose members become pods. ``folder`` takes certificates and kubeconfigs."""
+    """A fake Kubernetes cluster for tests.
+
+    ``backing`` is a deployed environment whose members become the pods. Certificates and kubeconfigs are written to ``folder``.
+    """
 
     def __init__(self, backing: Environment, folder: Path, behaviour: ClusterBehaviour | None = None) -> None:
         self.behaviour = behaviour or ClusterBehaviour()
@@ -43,7 +46,7 @@ class FakeCluster:
         self.authority = new_authority(self._valid, "ec")
 
     def certificate(self, *names: str) -> Pair:
-        """Of a user too, who is known by the first name."""
+        """Issue a server or client certificate from the cluster's CA. For a client, the first name is the user name."""
         return issue(self.authority, names=names, valid=self._valid, kind="ec")
 
     def token(self, user: str = ADMINISTRATOR) -> str:
@@ -65,7 +68,7 @@ class FakeCluster:
         return path
 
     async def apply(self, manifests: Iterable[Object], namespace: str) -> None:
-        """Create them, and their namespaces, and wait until all pods are ready."""
+        """Create the objects and their namespaces, and wait until all pods are ready."""
         for one in copy.deepcopy(list(manifests)):
             check_schema(one)
             if not one["kind"].startswith(OF_THE_CLUSTER):
@@ -80,7 +83,7 @@ class FakeCluster:
         return max(0, int(wanted - sum(status_of(pod)["ready"] for pod in self.node.pods.values())))
 
     async def left_behind(self) -> list[str]:
-        """What is still there of runs: among the objects, and truly, on the members behind the pods."""
+        """Describe what runs have left behind, both as cluster objects and as faults on the members behind the pods."""
         left = [
             f"{one['kind']} {name_of(one)}"
             for one in self.objects.all()
@@ -97,6 +100,7 @@ class FakeCluster:
 
     @asynccontextmanager
     async def serving(self) -> AsyncIterator[FakeCluster]:
+        """Serve the API over TLS on a free loopback port for the duration of the block."""
         own, pem = self.certificate("kubernetes", "127.0.0.1"), self._folder / "api-server.pem"
         pem.touch(mode=0o600)
         pem.write_text(own.cert + own.key, encoding="ascii")
@@ -116,7 +120,7 @@ class FakeCluster:
 
 @asynccontextmanager
 async def cluster_of_processes(description: EnvironmentDescription, folder: Path) -> AsyncIterator[FakeCluster]:
-    """One whose pods are the members of an environment of kind ``process``, which is deployed and torn down with it."""
+    """Run a fake cluster whose pods are the members of a ``process`` environment, which it deploys and tears down."""
     marker = ulid(SystemClock())
     backing = ProcessEnvironment.planned(folder / "backing", description, environment_id="backing", marker=marker, given={})
     try:

@@ -1,4 +1,4 @@
-"""The controllers and the one kubelet of a fake cluster. A pod's first container is a member of another environment."""
+"""The fake cluster's workload controllers and single kubelet. A pod's first container is a member of another environment."""
 
 from __future__ import annotations
 
@@ -35,11 +35,15 @@ def status_of(pod: Object) -> Object:
 
 
 def runs(pod: Object) -> bool:
+    """Return whether the pod's first container is running."""
     return "running" in status_of(pod)["state"]
 
 
 class FakeNode:
-    """``pods``: which pod each member of ``backing`` is. Others stay pending. A limit of memory is reported, not enforced."""
+    """A fake kubelet, with workload controllers, that runs pods as members of the ``backing`` environment.
+
+    ``pods`` maps each member to its pod. Additional pods stay pending. A memory limit is reported but not enforced.
+    """
 
     def __init__(self, objects: ClusterObjects, backing: Environment) -> None:
         self.backing = backing
@@ -51,15 +55,20 @@ class FakeNode:
         objects.controllers.update(StatefulSet=self._keep_replicas, Deployment=self._keep_replicas, Pod=self._run_pod)
 
     def member_of(self, pod: Object | None) -> str:
+        """Return the name of the backing member that runs this pod, or "" if there is none."""
         return next((member for member, one in self.pods.items() if one is pod), "")
 
     async def crash(self, pod: Object, reason: str = "Error") -> None:
+        """Kill the member behind a pod, and mark the pod's container as terminated with exit code 137."""
         if member := self.member_of(pod):
             await self.backing.pull(Kill(member))
         self._ended(pod, 137, reason=reason)
 
     async def _keep_replicas(self, workload: Object) -> None:
-        """A StatefulSet waits until a pod is gone; a Deployment replaces it as soon as it is deleted."""
+        """Create and delete pods to keep a workload at its replica count.
+
+        A StatefulSet waits until a pod is gone. A Deployment replaces a pod as soon as its deletion starts.
+        """
         objects, owner, pods = self._objects, workload, dict[int, Object]()
         if workload["kind"] == "Deployment":
             metadata = {"name": f"{name_of(workload)}-{_TEMPLATE_HASH}", **owned_by(workload)}
@@ -67,6 +76,7 @@ class FakeNode:
         counts = objects.exists if owner is workload else objects.lives
 
         def wrong_slots() -> list[int]:
+            """Return the replica indexes whose pod is missing or surplus."""
             return sorted({slot for slot, pod in pods.items() if counts(pod)} ^ set(range(at(workload, "spec.replicas", 1))))
 
         while objects.lives(workload):
@@ -83,6 +93,7 @@ class FakeNode:
             await objects.until(wrong_slots)
 
     async def _run_pod(self, pod: Object) -> None:
+        """Schedule a pod, run it as a member or a helper, and remove it once it is deleted."""
         objects, container = self._objects, pod["spec"]["containers"][0]
         helps = self._run_helper if pod["spec"].get("hostPID") else self._run_meter if is_meter(pod) else None
         await objects.until(lambda: helps or len(self.pods) < len(self._members) or not objects.lives(pod))
@@ -95,6 +106,7 @@ class FakeNode:
         objects.remove(pod)
 
     async def _run_member(self, pod: Object) -> None:
+        """Assign a free member to a pod, and keep restarting its container until the pod is deleted."""
         objects, container = self._objects, pod["spec"]["containers"][0]
         member = next(member for member in self._members if member not in self.pods)
         self.pods[member] = pod
@@ -109,7 +121,7 @@ class FakeNode:
         del self.pods[member]
 
     async def _run_container(self, pod: Object, member: str) -> None:
-        """Until it crashes, its image is changed, or its pod is deleted."""
+        """Run a member as a pod's container until it crashes, its image changes or the pod is deleted."""
         objects, container = self._objects, pod["spec"]["containers"][0]
         image = container["image"]
         starting = objects.spawn(self._start(member))
@@ -133,7 +145,7 @@ class FakeNode:
     async def _until_up(self, member: str) -> None:
         while True:
             await asyncio.sleep(0.02)
-            with contextlib.suppress(EnvironmentProblem):  # a busy machine answers late
+            with contextlib.suppress(EnvironmentProblem):  # a busy machine responds late
                 if (await self.backing.observe())[member].up:
                     return
 
@@ -143,19 +155,20 @@ class FakeNode:
         self._objects.touch(pod)
 
     async def _follow_resizes(self, pod: Object, member: str) -> None:
+        """Apply each change of a pod's CPU limit to its member, and report the new resources in the pod's status."""
         container, status = pod["spec"]["containers"][0], status_of(pod)
         while True:
             await self._objects.until(lambda: container.get("resources", {}) != status["resources"])
             resources = copy.deepcopy(container["resources"])
             share = float(amount(at(resources, "limits.cpu", "1")))
             limit = Impose(member=member, condition=CpuLimit(share=share), layer="resize", lasting=FOR_EVER)
-            with contextlib.suppress(EnvironmentProblem):  # not every machine hands out control groups
+            with contextlib.suppress(EnvironmentProblem):  # not every machine delegates cgroups
                 await self.backing.pull(limit if share < 1 else Lift(member=member, condition="limit-cpu", layer="resize"))
             status["resources"] = resources
             self._objects.touch(pod)
 
     async def _run_helper(self, helper: Object) -> None:
-        """What ``pause.sh`` does."""
+        """Simulate ``pause.sh``: freeze the target member, and resume it when the helper pod expires or is deleted."""
         objects, container = self._objects, helper["spec"]["containers"][0]
         *_, wanted, seconds = container["command"]
         await asyncio.sleep(objects.behaviour.injects_after_s)
@@ -171,7 +184,7 @@ class FakeNode:
         self._ended(helper, 0, message=THAWED)
 
     async def _run_meter(self, meter: Object) -> None:
-        """Prints what ``meter.sh`` prints. The counters follow from the limits and from the demand in the behaviour."""
+        """Simulate the output of ``meter.sh``, with counters derived from the limits and the configured demand."""
         objects, container = self._objects, meter["spec"]["containers"][0]
         status = status_of(
             next(pod for pod in self.pods.values() if fnmatch.fnmatch(pod["metadata"]["uid"], container["command"][-1]))
@@ -189,9 +202,11 @@ class FakeNode:
             await asyncio.sleep(0.05)
 
     async def _while_it_runs(self, pod: Object, *, until: float) -> None:
+        """Wait until the pod stops, the pod is deleted, or the cluster's clock reaches the deadline."""
         await self._objects.until(lambda: self._objects.now() >= until or not (runs(pod) and self._objects.lives(pod)))
 
     def _started(self, pod: Object, image: str) -> None:
+        """Record in a pod's status and events that a new container has started."""
         status = status_of(pod)
         status.update(
             restartCount=status["restartCount"] + ("containerID" in status),

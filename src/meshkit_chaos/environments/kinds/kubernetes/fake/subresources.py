@@ -1,4 +1,4 @@
-"""What lies below a pod or a workload in the fake API server: proxy, port-forward, log, eviction, resize and scale."""
+"""The fake API server's subresources of pods and workloads: proxy, port-forward, log, eviction, resize and scale."""
 
 from __future__ import annotations
 
@@ -20,7 +20,10 @@ from meshkit_chaos.network.lab import Streams
 
 
 class FakeSubresources:
-    """A container's port leads to the port of the same name of the process behind it."""
+    """The handlers for the subresources of pods and workloads.
+
+    A container's port maps to the port of the same name of the process behind the pod.
+    """
 
     def __init__(self, objects: ClusterObjects, node: FakeNode) -> None:
         self._objects, self._node = objects, node
@@ -34,16 +37,19 @@ class FakeSubresources:
         }
 
     def _process(self, pod: Object) -> MemberSpec | None:
+        """Return the spec of the local process behind a pod, or None if there is none."""
         specs = self._node.backing.state.members if isinstance(self._node.backing, ProcessEnvironment) else ()
         return next((spec for spec in specs if spec.name == self._node.member_of(pod)), None)
 
     def _address(self, pod: Object, port: int) -> tuple[str, int]:
+        """Return the host and port of the local process that serves a pod's container port."""
         names = {one["containerPort"]: one.get("name") for one in pod["spec"]["containers"][0].get("ports", ())}
         if (spec := self._process(pod)) is None or names.get(port) not in ports_of(spec):
             raise ConnectionRefusedError("connection refused")
         return spec.values["member.host"], ports_of(spec)[names[port]]
 
     async def _proxy(self, asked: ApiExchange, pod: Object) -> None:
+        """Forward an HTTP request to the process behind a pod, and relay the response."""
         before, _, rest = asked.target.partition("/proxy/")
         headers = {name: value for name, value in asked.headers.items() if name not in {"host", "authorization"}}
         try:
@@ -75,6 +81,7 @@ class FakeSubresources:
         return Path(spec.log).read_bytes() if spec else self._node.logs.get(pod["metadata"]["uid"], "").encode()
 
     async def _evict(self, asked: ApiExchange, pod: Object) -> None:
+        """Delete the pod, unless that would violate the disruption budget."""
         check_schema(asked.body)
         self._objects.demand(pod, at(asked.body, "deleteOptions.preconditions", {}))
         others = [one for one in self._node.pods.values() if one is not pod and self._objects.lives(one)]
@@ -85,6 +92,7 @@ class FakeSubresources:
         asked.answer({"kind": "Status", "apiVersion": "v1", "status": "Success", "code": 201}, 201)
 
     async def _resize(self, asked: ApiExchange, pod: Object) -> None:
+        """Change a pod's resource requests and limits in place, unless that would change its QoS class."""
         check_schema(PODS.new({}, **asked.body))
         container = pod["spec"]["containers"][0]
         resources = copy.deepcopy(container.get("resources", {}))
@@ -98,6 +106,7 @@ class FakeSubresources:
         asked.answer(self._objects.touch(pod))
 
     async def _scale(self, asked: ApiExchange, workload: Object) -> None:
+        """Read or change a workload's replica count."""
         scale = {
             "apiVersion": "autoscaling/v1",
             "kind": "Scale",

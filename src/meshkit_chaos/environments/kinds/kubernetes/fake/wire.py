@@ -1,4 +1,4 @@
-"""One request to the fake API server, and the three forms of its answer: a body, a stream of lines, a port-forward."""
+"""One HTTP request to the fake API server, and its response: a body, a stream of lines or a port-forward."""
 
 from __future__ import annotations
 
@@ -22,7 +22,10 @@ T = TypeVar("T")
 
 
 class ApiExchange:
-    """Names of headers are in small letters. ``now`` is the server's clock."""
+    """One request to the fake API server, with methods that send the response.
+
+    Header names are lower case. ``now`` is the server's time.
+    """
 
     def __init__(self, head: bytes, streams: Streams, now: float) -> None:
         self._head, self._now = head, now
@@ -35,6 +38,7 @@ class ApiExchange:
 
     @classmethod
     async def read(cls, streams: Streams, now: Callable[[], float]) -> ApiExchange:
+        """Read the next HTTP request from a connection."""
         exchange = cls(await streams[0].readuntil(b"\r\n\r\n"), streams, now())
         exchange.content = await streams[0].readexactly(int(exchange.headers.get("content-length", 0)))
         return exchange
@@ -45,16 +49,17 @@ class ApiExchange:
 
     @property
     def common_name(self) -> str:
-        """Of the client's certificate, if it showed one."""
+        """The common name in the client's certificate, or "" if the client presented none."""
         subject = (self._writer.get_extra_info("peercert") or {}).get("subject", ())
         return next((str(value) for part in subject for key, value in part if key == "commonName"), "")
 
     @property
     def abandoned(self) -> bool:
+        """Whether the client has closed the connection."""
         return self._reader.at_eof() or self._writer.is_closing()
 
     async def unless_abandoned(self, work: Awaitable[T]) -> T:
-        """Raises ConnectionError once the client has gone, so that requests to a frozen pod do not pile up."""
+        """Await a result, but raise ConnectionError if the client disconnects, so requests to a frozen pod do not pile up."""
         task = asyncio.ensure_future(work)
         try:
             while not self.abandoned:
@@ -70,17 +75,20 @@ class ApiExchange:
             self._writer.write(self._opening(status, {"Content-Length": str(len(content)), **(headers or {})}) + content)
 
     def _opening(self, status: int, headers: dict[str, str]) -> bytes:
+        """Encode the status line and the headers of a response."""
         headers = {"Content-Type": "application/json", "Date": formatdate(self._now, usegmt=True), **headers}
         lines = [f"HTTP/1.1 {status} {HTTPStatus(status).phrase}", *(f"{name}: {value}" for name, value in headers.items())]
         return "\r\n".join((*lines, "", "")).encode("latin-1")
 
     async def stream(self, events: AsyncIterator[Object]) -> None:
+        """Send the events as a response of JSON lines, then close the connection."""
         self._writer.write(self._opening(200, {"Connection": "close"}))
         async for event in events:
             self._writer.write(json.dumps(event).encode() + b"\n")
         self._writer.close()
 
     async def forward(self, port: int, connect: Callable[[], Awaitable[Streams]]) -> None:
+        """Accept the WebSocket upgrade, and relay data between the client and the connection that ``connect`` opens."""
         socket = WSConnection(ConnectionType.SERVER)
         socket.receive_data(self._head)
         next(socket.events())
@@ -102,6 +110,7 @@ class ApiExchange:
         self._writer.close()
 
     async def _carry_in(self, socket: WSConnection, writer: asyncio.StreamWriter) -> None:
+        """Copy the client's WebSocket data to the pod, without the channel bytes."""
         begins = True
         with contextlib.closing(writer), contextlib.suppress(OSError):
             while piece := await self._reader.read(32768):

@@ -1,1 +1,1 @@
-"""What is done to pods, one means in each module, with its proof and its undo."""
+"""Actions on pods. Each module implements one mechanism, with its verification and its revert."""

@@ -1,6 +1,6 @@
-"""The life of one object of Chaos Mesh: created, seen injected, deleted, seen gone.
+"""The lifecycle of a Chaos Mesh object: create it, wait for injection, delete it, and wait until it is gone.
 
-Its finalizer is never removed: the fault would stay in the pod, with no object left to tell of it.
+Its finalizer is never removed, because the fault would then stay in the pod with no object to record it.
 """
 
 from __future__ import annotations
@@ -20,27 +20,32 @@ _NETEM: Final = "latency, loss, duplication, corruption and reordering need the 
 
 
 def selecting(namespace: str, pods: Iterable[str]) -> Object:
-    """By name, never by label: exactly those are hit that the blast radius has counted."""
+    """Return the Chaos Mesh spec fields that select these pods.
+
+    Pods are selected by name, never by label, so that a fault affects exactly the pods that the blast radius counted.
+    """
     names = sorted(pods)
     assert names, "an empty selector would mean every pod of the namespace"
     return {"mode": "all", "selector": {"namespaces": [namespace], "pods": {namespace: names}}}
 
 
 def whole_seconds(lasting: Duration) -> str:
+    """Format a duration as whole seconds, rounded up, such as ``30s``."""
     return f"{math.ceil(lasting.seconds)}s"
 
 
 def has_condition(fault: Object | None, name: str) -> bool:
+    """Return whether the named status condition of a chaos object is true."""
     return any(one["type"] == name and one["status"] == "True" for one in at(fault, "status.conditions", ()))
 
 
 def is_injected(fault: Object | None) -> bool:
-    """Older versions say ``AllInjected`` of a fault that has selected nothing."""
+    """Return whether Chaos Mesh has injected a fault. Older versions report ``AllInjected`` even with no pod selected."""
     return has_condition(fault, "Selected") and has_condition(fault, "AllInjected")
 
 
 def last_failure(fault: Object | None) -> str:
-    """What Chaos Mesh said of its last try, if that failed."""
+    """Return Chaos Mesh's error message if its latest attempt on a fault failed, otherwise ""."""
     last = [record["events"][-1] for record in at(fault, "status.experiment.containerRecords", ()) if record.get("events")]
     return next((str(event.get("message", "it failed")) for event in last if event["type"] == "Failed"), "")
 
@@ -56,7 +61,7 @@ def why_not_injected(fault: Object | None) -> str:
 
 
 class ChaosObjects:
-    """Those of one kind."""
+    """Creates, lists and removes the Chaos Mesh objects of one kind."""
 
     def __init__(self, scope: MeshScope, resource: ApiResource) -> None:
         self._scope, self._resource = scope, resource
@@ -64,10 +69,14 @@ class ChaosObjects:
         self._replacing = asyncio.Lock()
 
     async def of(self, member: str = "") -> list[Object]:
+        """List this environment's chaos objects for one member or, without a member, those of every run in the namespace."""
         return await self._scope.api.items(self._path, self._scope.selector(member))
 
     async def inject(self, metadata: Object, spec: Object) -> None:
-        """One that does not take in time is deleted, so that it cannot strike later; the undo waits until it is gone."""
+        """Create a chaos object, and wait until Chaos Mesh has injected it.
+
+        On a timeout the object is deleted, so that it cannot take effect later. The revert waits until it is gone.
+        """
         api, name = self._scope.api, metadata["name"]
         last: Object | None = await api.create(self._path, self._resource.new(metadata, spec=spec))
 
@@ -85,7 +94,7 @@ class ChaosObjects:
             raise
 
     async def remove(self, fault: Object) -> None:
-        """Where Chaos Mesh tries to take it out of a pod and cannot, the pod is replaced."""
+        """Delete a chaos object and wait until it is gone. If Chaos Mesh fails to revert the fault, replace the pod."""
         path = f"{self._path}/{name_of(fault)}"
         await self._scope.api.delete(path)
         try:
@@ -103,7 +112,11 @@ class ChaosObjects:
             await self._scope.api.until_one(self._path, name_of(fault), lambda found: found is None)
 
     async def _replace_pod(self, fault: Object) -> bool:
-        """Only the very pod that was hit, and only while all others serve: an undo must not be the worse fault."""
+        """Delete the pod that has the fault, wait for its replacement, and return whether the pod was replaced.
+
+        Only the original pod is deleted, and only while all other members are ready, so that the revert is not worse than the
+        fault.
+        """
         scope, member = self._scope, noted(fault, "member")
         pods = await scope.pods.look()
         others_serve = all(other in pods and pods[other].ready for other in scope.pods.members if other != member)

@@ -1,4 +1,4 @@
-"""The cgroup counters that ``meter.sh`` prints, and what they say about a container between two samples. Pure.
+"""Parses the cgroup counters that ``meter.sh`` prints, and computes a container's usage between two samples.
 
 A pod's cgroup is limited to the sum of its containers' limits. With one container both limits are equal, and the kernel may
 count a hit on either cgroup, so the counts of both are added.
@@ -19,14 +19,17 @@ _HITS: Final = {"cpu": ("nr_throttled",), "memory": ("max", "memory.failcnt", "m
 
 @dataclass(frozen=True, slots=True)
 class CgroupSample:
-    """``at``: the node's uptime in seconds. ``groups``: the counters of each cgroup, of version 1 or 2."""
+    """One sample of a pod's cgroup counters, for cgroup v1 or v2.
+
+    ``at`` is the node's uptime in seconds. ``groups`` holds the counters of each cgroup.
+    """
 
     at: float
     groups: Mapping[str, Mapping[str, int]]
 
     @classmethod
     def parse(cls, line: str) -> CgroupSample | None:
-        """None if the line is not a sample."""
+        """Parse a line of ``meter.sh`` output. Return None if the line is not a sample."""
         if (uptime := _UPTIME.match(line)) is None:
             return None
         groups: dict[str, dict[str, int]] = {}
@@ -36,19 +39,23 @@ class CgroupSample:
         return cls(float(uptime[0]), groups)
 
     def of(self, container_id: str) -> Mapping[str, int]:
-        """Empty if the container has no cgroup, as between a crash and the restart."""
+        """Return a container's counters. Empty if it has no cgroup, such as between a crash and the restart."""
         return next((counters for name, counters in self.groups.items() if container_id and container_id in name), {})
 
     def cpu_seconds(self, container_id: str) -> float:
+        """Return the total CPU time that a container has used, in seconds."""
         counters = self.of(container_id)
         return counters.get("cpuacct.usage", counters.get("usage_usec", 0) * 1000) / 1e9
 
     def working_set(self, container_id: str) -> int:
-        """Bytes in use without idle cache, as metrics-server reports them."""
+        """Return a container's memory use in bytes without idle cache, as metrics-server reports it."""
         counters = self.of(container_id)
         return counters.get("memory.current", counters.get("memory.usage_in_bytes", 0)) - counters.get("inactive_file", 0)
 
     def hits_since(self, first: CgroupSample, container_id: str, resource: str) -> int:
-        """Throttled periods for ``cpu``; allocations that reached the limit for ``memory``."""
+        """Return how often a container reached its limit since the ``first`` sample.
+
+        This counts throttled periods for ``cpu``, and allocations that reached the limit for ``memory``.
+        """
         pairs = ((first.of(container_id), self.of(container_id)), (first.groups.get(_POD, {}), self.groups.get(_POD, {})))
         return sum(max(0, now.get(key, 0) - then.get(key, 0)) for then, now in pairs for key in _HITS[resource])

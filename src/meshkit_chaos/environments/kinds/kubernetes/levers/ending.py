@@ -1,8 +1,8 @@
-"""End a member's process, and keep it down until it is let go.
+"""Kills or stops a member's process, and keeps it down until it is released.
 
-Deleting a pod is never a crash, even without a grace period: the process gets SIGTERM first. So a crash is Chaos Mesh's
-``container-kill``. Kubernetes starts whatever has ended again at once, so to stay down a member needs ``pod-failure``, which
-swaps the pod's images, or a smaller workload.
+Deleting a pod is never a crash, even without a grace period, because the process gets SIGTERM first. A crash therefore uses
+Chaos Mesh's ``container-kill``. Kubernetes restarts an exited container immediately, so keeping a member down needs either
+``pod-failure``, which swaps the pod's images, or a smaller workload.
 """
 
 from __future__ import annotations
@@ -20,17 +20,21 @@ from meshkit_chaos.slo import Duration
 
 _KILLED: Final = 137
 _REPLICAS: Final = "replicas"
-"""The Lease's note of a StatefulSet that was scaled down by one: ``name=3``."""
+"""The key of the Lease's undo note for a StatefulSet that was scaled down by one. The note reads ``name=3``."""
 
 
 class PodEnding:
-    """``held``: for how long at most the member stays down; None lets Kubernetes bring it back at once."""
+    """Kills and stops member pods, and lets them start again.
+
+    ``max_duration`` is the longest time that a member stays down. With None, Kubernetes restarts it immediately.
+    """
 
     def __init__(self, scope: MeshScope) -> None:
         self._scope = scope
         self._chaos = ChaosObjects(scope, POD_CHAOS)
 
     async def crash(self, member: str, *, held: Duration | None) -> None:
+        """Kill a member's container with SIGKILL, and keep it down for up to ``max_duration``, if given."""
         pod = (await self._scope.pods.look()).get(member)
         if pod is None or not pod.running:
             return
@@ -42,11 +46,12 @@ class PodEnding:
             raise EnvironmentProblem(f"{member} exited with code {status}, not by SIGKILL ({_KILLED}), so it did not crash")
 
     async def stop(self, member: str, *, held: Duration | None) -> None:
+        """Stop a member gracefully as ``stop_by`` specifies, and keep it down for up to ``max_duration``, if given."""
         scope = self._scope
         pod = (await scope.pods.look()).get(member)
         if pod is None or not pod.running:
             return
-        if scope.mesh.stop_by == "eviction":  # where the pod stays, its disruption budget is asked all the same
+        if scope.mesh.stop_by == "eviction":  # check the disruption budget even if the pod stays
             await self._evict(pod, DRY_RUN if held is not None else {})
         elif held is None:
             await scope.api.delete(PODS.path(scope.namespace, pod.name), uid=pod.uid)
@@ -59,15 +64,17 @@ class PodEnding:
         await self._until_ended(member, pod, stays=held is not None)
 
     async def let_go(self, member: str = "") -> None:
-        """Of one member, or of all."""
+        """Let a stopped member start again, or all members if none is given."""
         await side_by_side(map(self._chaos.remove, await self._chaos.of(member)))
         if member in {"", self._scope.pods.members[-1]}:
             await self._scale_back()
 
     async def _hold(self, member: str, pod: MemberPod, held: Duration) -> None:
+        """Keep a member's pod down with a ``pod-failure`` fault."""
         await self._inject("hold", member, pod, {"action": "pod-failure", "duration": whole_seconds(held)})
 
     async def _inject(self, what: str, member: str, pod: MemberPod, spec: Object) -> None:
+        """Inject a PodChaos with this spec into a member's pod. ``prefix`` starts the object's name."""
         metadata = self._scope.metadata(what, member, pod=pod.uid)
         await self._chaos.inject(metadata, {**spec, **selecting(self._scope.namespace, [pod.name])})
 
@@ -81,6 +88,8 @@ class PodEnding:
         await self._scope.api.create(PODS.path(self._scope.namespace, pod.name, "eviction"), eviction, query)
 
     async def _until_ended(self, member: str, old: MemberPod, *, stays: bool) -> None:
+        """Wait until a member's container is not running or, unless it ``stays_down``, has been replaced."""
+
         def ended(pod: MemberPod | None) -> bool:
             return pod is None or not pod.running or (not stays and pod.identity != old.identity)
 
@@ -89,6 +98,7 @@ class PodEnding:
             await self._scope.pods.until(member, ended)
 
     async def _scale_down(self, member: str) -> None:
+        """Stop the last member by scaling the StatefulSet down by one, after noting the original size in the Lease."""
         scope, members = self._scope, self._scope.pods.members
         scale = await scope.api.get(f"{scope.pods.path}/scale")
         if member != members[-1] or at(scale, "spec.replicas") != len(members):
@@ -99,7 +109,7 @@ class PodEnding:
         await scope.api.patch(f"{scope.pods.path}/scale", {"spec": {"replicas": len(members) - 1}})
 
     async def _scale_back(self) -> None:
-        """Unless somebody has chosen another size since."""
+        """Scale the StatefulSet back to the size noted in the Lease, unless its size was changed externally since."""
         scope = self._scope
         name, _, replicas = (await scope.lease.notes()).get(_REPLICAS, "").partition("=")
         if replicas.isdecimal():
@@ -110,6 +120,6 @@ class PodEnding:
 
 
 def exit_status(now: MemberPod | None, *, of: MemberPod) -> int | None:
-    """How the process of an earlier look has ended; None where the pod does not remember."""
+    """Return the exit code of the container that ran in ``earlier``, or None if the current pod does not record it."""
     ends = [at(now.status, f"{when}.terminated", {}) for when in ("state", "lastState")] if now is not None else []
     return next((int(end["exitCode"]) for end in ends if end.get("containerID") == of.status["containerID"]), None)

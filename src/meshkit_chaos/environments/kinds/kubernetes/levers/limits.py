@@ -1,7 +1,8 @@
-"""Less processor or memory for a member, by resizing its pod in place.
+"""Lowers a member's CPU or memory limit by resizing its pod in place.
 
-A resize has no duration and no owner, so what the container had is noted in the Lease first. The effect is the limit that the
-kubelet reports, not the one that was requested. The toll comes from the container's cgroup counters, or from an OOM kill.
+A resize has no duration and no owner, so the container's original resources are first noted in the Lease. The limit in effect
+is the one that the kubelet reports, not the one that was requested. Its impact is measured from the container's cgroup
+counters, or from an OOM kill.
 """
 
 from __future__ import annotations
@@ -30,19 +31,19 @@ _FACTORS: Final = {
     **{f"{letter}i": Decimal(1024) ** power for power, letter in enumerate("KMGTPE", start=1)},
 }
 _STEP: Final = {"cpu": Decimal("0.001"), "memory": Decimal(2**16)}
-"""The least difference that counts: a thousandth of a processor, and the largest page."""
+"""The smallest difference that counts: a thousandth of a CPU, and the largest page size."""
 Resources = dict[str, dict[str, str]]
 
 
 def amount(quantity: str) -> Decimal:
-    """``100m`` or ``64Mi`` as processors or bytes."""
+    """Convert a Kubernetes quantity such as ``100m`` or ``64Mi`` to CPUs or bytes."""
     found = _QUANTITY.fullmatch(quantity)
     assert found is not None
     return Decimal(found[1]) * _FACTORS[found[2] or ""]
 
 
 class _Resized(Struct, frozen=True, kw_only=True):
-    """``layers``: of each, the resource and its limit."""
+    """The undo note of a resized pod. ``layers`` maps each layer to its resource and limit."""
 
     member: str
     pod: str
@@ -53,7 +54,11 @@ class _Resized(Struct, frozen=True, kw_only=True):
 
 
 def lowered(before: Resources, limits: Mapping[str, Decimal]) -> Resources:
-    """A pod's QoS class may not change: a request that equalled its limit still does, and one below it stays below."""
+    """Return a container's requests and limits, lowered to the given limits.
+
+    A pod's QoS class must not change, so a request that equalled its limit still does, and a request below its limit stays
+    below.
+    """
     after = {side: dict(amounts) for side, amounts in before.items()}
     for resource, limit in limits.items():
         request, old = amount(before["requests"][resource]), amount(before["limits"][resource])
@@ -64,6 +69,7 @@ def lowered(before: Resources, limits: Mapping[str, Decimal]) -> Resources:
 
 
 def cannot_limit(container: Object, resource: str) -> str:
+    """Return the reason why a container's CPU or memory limit cannot be lowered in place, or "" if it can."""
     if at(container, f"resources.limits.{resource}") is None:
         return (
             f"the container {container['name']} has no {resource} limit, and Kubernetes cannot remove a limit once it is added"
@@ -74,7 +80,7 @@ def cannot_limit(container: Object, resource: str) -> str:
 
 
 class PodLimits:
-    """Of several layers the strictest holds."""
+    """Applies, measures and removes CPU and memory limits on pods. With several layers, the strictest applies."""
 
     def __init__(self, scope: MeshScope) -> None:
         self._scope = scope
@@ -83,6 +89,7 @@ class PodLimits:
         self._earlier_kills: dict[str, set[str]] = {}
 
     async def impose(self, member: str, condition: CpuLimit | MemoryLimit, layer: str) -> None:
+        """Lower a member's CPU or memory limit as a named layer, and start measuring the effect."""
         async with self._changing[member]:
             pod = await self._scope.pods.of(member)
             resource = "cpu" if isinstance(condition, CpuLimit) else "memory"
@@ -103,7 +110,7 @@ class PodLimits:
             self._count_anew(member, pod.uid, resource)
 
     async def lift(self, member: str = "", layer: str = "") -> None:
-        """One layer of one member, or all."""
+        """Remove one limit layer from one member. An empty argument selects all members or all layers."""
         async with self._changing[member]:
             still_limited = False
             for known in await self._noted():
@@ -123,13 +130,16 @@ class PodLimits:
         await self._meters.forget()
 
     def _count_anew(self, member: str, uid: str, resource: str) -> None:
-        """Hits under the previous limit prove nothing about the new one."""
+        """Restart the measurement of a resource, because hits under the previous limit prove nothing about the new one."""
         self._meters.of(member, uid).spans[resource] = MeteredSpan()
         if resource == "memory" and (pod := self._scope.pods.last.get(member)) is not None:
             self._earlier_kills[uid] = _oom_kills(pod)
 
     async def readings(self, pods: Mapping[str, MemberPod]) -> dict[str, dict[str, Reading]]:
-        """By member and layer. A pod that was replaced has its template's limits again."""
+        """Return the measurements of the active limits, by member and layer.
+
+        A pod that was replaced is left out, because it has its template's limits again.
+        """
         noted = {one.uid: one for one in await self._noted()}
         return {
             member: {layer: self._reading(member, pod, resource) for layer, (resource, _) in noted[pod.uid].layers.items()}
@@ -138,6 +148,7 @@ class PodLimits:
         }
 
     def _reading(self, member: str, pod: MemberPod, resource: str) -> Reading:
+        """Return a pod's current limit for one resource, and how often the container has reached it."""
         meter, limit = self._meters.of(member, pod.uid), float(_limit(pod, resource))
         span, container = meter.spans.get(resource, MeteredSpan()), pod.container_id
         hits, seconds, used = 0, 0.0, 0.0
@@ -163,11 +174,13 @@ class PodLimits:
         )
 
     async def _wanted(self, pod: MemberPod, condition: CpuLimit | MemoryLimit, meter: PodMeter) -> Decimal:
+        """Return the limit that a fault requests, in CPUs or bytes."""
         if isinstance(condition, CpuLimit):
             return Decimal(condition.share)
         return await self._memory_in_use(pod, meter) * Decimal(1 + condition.growth) + condition.more
 
     async def _memory_in_use(self, pod: MemberPod, meter: PodMeter) -> Decimal:
+        """Return a container's memory use in bytes, from the helper pod or else from metrics-server."""
         if meter.latest is not None and not meter.problem and (in_use := meter.latest.working_set(pod.container_id)) > 0:
             return Decimal(in_use)
         measured = await self._scope.api.find(POD_METRICS.path(self._scope.namespace, pod.name))
@@ -179,6 +192,7 @@ class PodLimits:
         )
 
     async def _noted(self) -> list[_Resized]:
+        """Return the undo notes of all resized pods from the Lease."""
         notes = await self._scope.lease.notes()
         try:
             return [msgspec.json.decode(text, type=_Resized) for key, text in notes.items() if key.startswith(_NOTE)]
@@ -189,20 +203,23 @@ class PodLimits:
             ) from None
 
     async def _note(self, resized: _Resized) -> None:
+        """Store a resized pod's undo note in the Lease, or remove the note if no layer is left."""
         await self._scope.lease.renew({_NOTE + resized.uid: msgspec.json.encode(resized).decode() if resized.layers else ""})
 
     async def _resize(self, resized: _Resized) -> None:
+        """Resize a pod to the strictest of its layers, and wait until the kubelet has applied the change."""
         api, pods = self._scope.api, PODS.path(self._scope.namespace)
         path = PODS.path(self._scope.namespace, resized.pod)
         if at(await api.find(path), "metadata.uid") != resized.uid:
             return
         resources = lowered(
             resized.before, dict(sorted(resized.layers.values(), reverse=True))
-        )  # the least comes last, and stays
+        )  # the smallest comes last and wins
         await api.patch(f"{path}/resize", {"spec": {"containers": [{"name": resized.container, "resources": resources}]}})
         said: list[str] = []
 
         def done(found: Object | None) -> bool:
+            """Return whether the pod reports the requested limits, or is no longer running."""
             if found is None or not (pod := MemberPod(found, resized.container)).running or pod.uid != resized.uid:
                 return True
             said[:] = [one.get("message", "") for one in at(found, "status.conditions", ()) if "Resize" in one["type"]]
@@ -213,10 +230,11 @@ class PodLimits:
 
 
 def _limit(pod: MemberPod, resource: str) -> Decimal:
+    """Return the limit that the kubelet reports for a resource of the member's container, or 0 if there is none."""
     return amount(at(pod.status, f"resources.limits.{resource}", "0"))
 
 
 def _oom_kills(pod: MemberPod) -> set[str]:
-    """The ids of the member's current and previous container, if the kernel killed them for lack of memory."""
+    """Return the ids of the member's current and previous container, if they were OOM-killed."""
     ends = (at(pod.status, f"{state}.terminated", {}) for state in ("state", "lastState"))
     return {end.get("containerID", "") for end in ends if end.get("reason") == "OOMKilled"}

@@ -1,7 +1,8 @@
-"""Faults of links: one NetworkChaos for each layer of each sender.
+"""Network faults between pods, with one NetworkChaos for each layer of each sender.
 
-Its status is not believed: it says ``AllInjected`` also after the pod was replaced and is no longer cut. What counts is the
-``podnetworkchaos`` of the current pod, with the current addresses of the receivers. Chaos Mesh counts no packets.
+The status of a NetworkChaos is unreliable: it still reports ``AllInjected`` after the pod was replaced and the fault is gone.
+The evidence is instead the current pod's ``podnetworkchaos``, with the receivers' current addresses. Chaos Mesh does not count
+packets.
 """
 
 from __future__ import annotations
@@ -19,16 +20,16 @@ from meshkit_chaos.scenario.kinds.kubernetes.kind import beyond_chaos_mesh
 from meshkit_chaos.slo import Duration, Ratio
 
 _LARGEST_PACKET: Final = 9216
-"""A token bucket that is smaller than a packet lets none through, and clouds have jumbo frames."""
+"""A token bucket that is smaller than a packet lets nothing through, and clouds use jumbo frames."""
 _INT32: Final = 2**31 - 1
 
 
 def action_of(policy: LinkPolicy) -> Object:
-    """A policy in the words of a NetworkChaos."""
+    """Convert a link policy to the action fields of a NetworkChaos spec."""
     if policy.cut:
         return {"action": "partition"}
     if policy.rate:
-        each_second = policy.rate // 8  # `bps` means bytes there
+        each_second = policy.rate // 8  # Chaos Mesh's `bps` means bytes
         bucket = max(_LARGEST_PACKET, each_second // 100)
         queue = min(_INT32, bucket + each_second // 4)
         return {"action": "bandwidth", "bandwidth": {"rate": f"{each_second}bps", "buffer": bucket, "limit": queue}}
@@ -50,14 +51,21 @@ def _percent(share: Ratio) -> str:
 
 
 class PodLinks:
-    """Only between members, so the way of the API server and of the kubelet to a pod is never touched."""
+    """Applies, observes and removes network faults between member pods.
+
+    Faults apply only between members, so they never affect traffic from the API server or the kubelet.
+    """
 
     def __init__(self, scope: MeshScope) -> None:
         self._scope = scope
         self._chaos = ChaosObjects(scope, NETWORK_CHAOS)
 
     async def shape(self, call: Shape, *, held: Duration) -> None:
-        """A spec cannot be changed. The old one goes first: two at once would be a harder fault than was asked for."""
+        """Inject a network fault on the links from one member, replacing any earlier fault of the same layer.
+
+        A NetworkChaos spec cannot be changed. The old object is removed first, because two at once would be a stronger fault
+        than requested.
+        """
         if reason := beyond_chaos_mesh(call.policy):
             raise EnvironmentProblem(reason)
         await self.unshape(call.member, call.layer)
@@ -76,11 +84,12 @@ class PodLinks:
         await self._chaos.inject(scope.metadata("link", call.member, **notes), spec)
 
     async def unshape(self, member: str = "", layer: str = "") -> None:
-        """One layer of one member, or all."""
+        """Remove one network fault layer from one member. An empty argument selects all members or all layers."""
         faults = await self._chaos.of(member)
         await side_by_side(self._chaos.remove(fault) for fault in faults if layer in {"", noted(fault, "layer")})
 
     async def layers(self, pods: Mapping[str, MemberPod]) -> dict[str, tuple[str, ...]]:
+        """Return the names of the network fault layers on each member, read from the cluster."""
         faults, applied = await side_by_side(
             (self._chaos.of(), self._scope.api.items(POD_NETWORKS.path(self._scope.namespace)))
         )
@@ -90,7 +99,10 @@ class PodLinks:
 def layers_of(
     member: str, pods: Mapping[str, MemberPod], *, faults: Sequence[Object], applied: Sequence[Object]
 ) -> tuple[str, ...]:
-    """A fault that does not bite, and rules that no fault of ours explains, are named too: neither is clean."""
+    """Return the names of the network fault layers that are in effect on a member's pod.
+
+    The result also names inactive faults and rules that none of our faults explains, because neither is a clean state.
+    """
     uid = pods[member].uid if member in pods else ""
     own = next((one for one in applied if any(owner["uid"] == uid for owner in at(one, "metadata.ownerReferences", ()))), {})
     sources = {rule["source"] for rule in (*at(own, "spec.iptables", ()), *at(own, "spec.tcs", ()))}
@@ -100,12 +112,13 @@ def layers_of(
         sets = [one for one in at(own, "spec.ipsets", ()) if one["source"] == source]
         covered = {cidr.partition("/")[0] for one in sets for cidr in at(one, "cidrs", ())}
         receivers = {pods[name].address for name in noted(fault, "towards").split(",") if name in pods} - {""}
-        failed = at(own, "status.failedMessage") and pods[member].running  # rules cannot be renewed in a pod that is held down
+        failed = at(own, "status.failedMessage") and pods[member].running  # rules cannot be renewed in a stopped pod
         bites = source in sources and receivers <= covered and not failed
         layers.add(noted(fault, "layer") if bites else f"NetworkChaos {source}, which is not active")
-    unexplained = sources - set(map(_source, faults))  # a partition has rules in its receivers, too
+    unexplained = sources - set(map(_source, faults))  # a partition also has rules in its receivers
     return tuple(sorted(layers | {f"NetworkChaos {source}" for source in unexplained}))
 
 
 def _source(fault: Object) -> str:
+    """Return the ``namespace/name`` by which Chaos Mesh's rules refer to a fault."""
     return f"{fault['metadata']['namespace']}/{name_of(fault)}"

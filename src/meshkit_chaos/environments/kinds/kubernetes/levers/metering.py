@@ -1,4 +1,4 @@
-"""Measure whether a member meets its CPU or memory limit, with a helper pod on its node that runs ``meter.sh``.
+"""Measures whether a member reaches its CPU or memory limit, with a helper pod on its node that runs ``meter.sh``.
 
 The kubelet's own metrics are no substitute: they are up to 20 s old, and the right to read them (``nodes/proxy``) also allows
 running commands in every pod of the node.
@@ -30,7 +30,7 @@ _SILENT_AFTER_S: Final = 3
 
 
 def meter_pod(metadata: Object, *, image: str, node: str, pod_uid: str) -> Object:
-    """An unprivileged pod that can read the node's cgroups."""
+    """Return the manifest of an unprivileged pod that prints another pod's cgroup counters on the same node."""
     pattern = pod_uid.replace("-", "?")  # the systemd driver writes underscores
     container = {
         "name": METER,
@@ -43,18 +43,19 @@ def meter_pod(metadata: Object, *, image: str, node: str, pod_uid: str) -> Objec
 
 
 def is_meter(pod: Object) -> bool:
+    """Return whether a pod is a helper that reads cgroup counters."""
     return bool(MemberPod(pod, METER).spec)
 
 
 @dataclass(slots=True)
 class MeteredSpan:
-    """The first and the last sample under one limit."""
+    """The first and the latest cgroup sample under one limit."""
 
     first: CgroupSample | None = None
     last: CgroupSample | None = None
 
     def add(self, sample: CgroupSample) -> None:
-        """The first sample to arrive may be older than the limit, so counting starts with the next."""
+        """Record a sample. The first sample to arrive may be older than the limit, so counting starts with the next."""
         if self.first is None and self.last is not None and sample.at > self.last.at:
             self.first = sample
         self.last = sample
@@ -62,7 +63,10 @@ class MeteredSpan:
 
 @dataclass(slots=True, kw_only=True)
 class PodMeter:
-    """The measurements of one member's pod. ``spans``: by resource. ``problem``: why there are no current samples."""
+    """The cgroup measurements of one member's pod.
+
+    ``spans`` is keyed by resource. ``problem`` explains why there are no current samples.
+    """
 
     uid: str
     latest: CgroupSample | None = None
@@ -71,7 +75,10 @@ class PodMeter:
 
 
 class PodMeters:
-    """One helper pod for each limited member. Samples are fetched in the background, so a slow kubelet delays nothing else."""
+    """Runs one measuring helper pod for each member with a limit.
+
+    Samples are fetched in the background, so a slow kubelet delays nothing else.
+    """
 
     def __init__(self, scope: MeshScope) -> None:
         self._scope = scope
@@ -80,11 +87,15 @@ class PodMeters:
         self._polling: dict[str, asyncio.Task[None]] = {}
 
     def of(self, member: str, uid: str) -> PodMeter:
+        """Return the measurements of a member's pod, or an empty meter if this process did not set the limit."""
         meter = self._meters.get(member)
         return meter if meter is not None and meter.uid == uid else PodMeter(uid=uid, problem="another process set the limit")
 
     async def start(self, member: str, pod: MemberPod) -> PodMeter:
-        """A helper that cannot run does not prevent the fault: the meter then has only its ``problem``."""
+        """Start a helper pod that measures a member's cgroup counters, and return its meter.
+
+        A helper that cannot run does not prevent the fault. The meter then only has a ``problem``.
+        """
         if member in self._meters and self._meters[member].uid == pod.uid:
             return self._meters[member]
         await self.stop(member)
@@ -112,7 +123,7 @@ class PodMeters:
         return [name_of(pod) for pod in await self._scope.api.items(self._path, self._scope.selector(member)) if is_meter(pod)]
 
     async def forget(self, member: str = "") -> None:
-        """Stop fetching samples, without a request to the cluster."""
+        """Stop fetching samples for one member or all, without sending a request to the cluster."""
         self._meters = {name: meter for name, meter in self._meters.items() if member not in {"", name}}
         tasks = [self._polling.pop(name) for name in list(self._polling) if member in {"", name}]
         for task in tasks:
@@ -120,6 +131,7 @@ class PodMeters:
         await asyncio.gather(*tasks, return_exceptions=True)
 
     async def _create(self, member: str, pod: MemberPod) -> str:
+        """Create the measuring helper pod on a member's node, and return its name."""
         if (helper := self._scope.mesh.pause_helper) is None:
             raise EnvironmentProblem(NO_IMAGE)
         metadata, node = self._scope.helper_metadata(METER, member), at(pod.found, "spec.nodeName", "")
@@ -141,7 +153,10 @@ class PodMeters:
         return sample
 
     async def _sample(self, name: str) -> CgroupSample | None:
-        """None before the helper has printed anything. Raises EnvironmentProblem if it printed an error."""
+        """Return the helper pod's latest sample, or None if there is none yet.
+
+        Raises EnvironmentProblem if it printed an error.
+        """
         log = await self._scope.api.log(f"{self._path}/{name}", {"container": METER, "tailLines": "1"})
         line = log.decode(errors="replace").strip()
         if (sample := CgroupSample.parse(line)) is None and line:
@@ -149,6 +164,7 @@ class PodMeters:
         return sample
 
     async def _poll(self, name: str, meter: PodMeter) -> None:
+        """Keep updating the meter with the helper pod's samples, and set its ``problem`` when they stop arriving."""
         while True:
             try:
                 async with asyncio.timeout(_SILENT_AFTER_S):
@@ -159,7 +175,7 @@ class PodMeters:
     async def _until_new_sample(self, name: str, meter: PodMeter) -> None:
         while True:
             await asyncio.sleep(_POLL_EVERY_S)
-            spans = list(meter.spans.values())  # a span that begins during the request must not get its answer
+            spans = list(meter.spans.values())  # a span that starts during the request must not get its sample
             with contextlib.suppress(EnvironmentProblem):
                 if (sample := await self._sample(name)) is not None and sample != meter.latest:
                     meter.latest, meter.problem = sample, ""

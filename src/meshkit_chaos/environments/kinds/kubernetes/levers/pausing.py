@@ -1,7 +1,7 @@
-"""Freeze a member by a helper pod on its node, which runs ``pause.sh``.
+"""Freezes a member with a helper pod on its node, which runs ``pause.sh``.
 
-From inside its own container the first process cannot be stopped. The helper sees the node's processes, says what it saw of
-their states, and thaws them when it is deleted or its own time is over.
+A container's first process cannot be stopped from inside that container. The helper sees the node's processes, reports their
+states, and resumes them when it is deleted or expires.
 """
 
 from __future__ import annotations
@@ -28,15 +28,18 @@ _LOOK_EVERY_S: Final = 0.05
 
 
 def helper_pod(metadata: Object, *, image: str, node: str, container_id: str, seconds: int) -> Object:
-    """With the one capability that it needs, and no account."""
-    if not _CONTAINER_ID.fullmatch(container_id):  # a shorter text would be found in other containers' groups, too
+    """Return the manifest of a helper pod that freezes a container for ``seconds``.
+
+    The pod has only the KILL capability, and no service account token.
+    """
+    if not _CONTAINER_ID.fullmatch(container_id):  # a shorter id could match other containers' cgroups
         raise EnvironmentProblem(f"{container_id!r} is not the id of a container; expected 32 or more hexadecimal digits")
     container = {"name": _CONTAINER, "image": image, "command": ["sh", "-c", SCRIPT, "pause.sh", container_id, str(seconds)]}
     return node_pod(metadata, container, node=node, user=0, capability="KILL", hostPID=True)
 
 
 def node_pod(metadata: Object, container: Object, *, node: str, user: int, capability: str = "", **more: object) -> Object:
-    """A small pod on the given node, with at most one capability. ``more``: further fields of its spec."""
+    """Return the manifest of a small pod on the given node, with at most one capability. ``more`` adds spec fields."""
     confined = {
         "resources": {"requests": {"cpu": "10m", "memory": "16Mi"}, "limits": {"cpu": "500m", "memory": "64Mi"}},
         "securityContext": {
@@ -59,17 +62,21 @@ def node_pod(metadata: Object, container: Object, *, node: str, user: int, capab
 
 
 def _ended(helper: Object) -> Object:
+    """Return the ``terminated`` state of a helper pod's container. Empty if it has not exited."""
     return dict(at(MemberPod(helper, _CONTAINER).status, "state.terminated", {}))
 
 
 def _left_frozen(helper: Object) -> bool:
-    """Whether it was killed before it could thaw, or could not."""
+    """Return whether a helper pod exited without resuming its target, because it was killed or failed."""
     ended = _ended(helper)
     return bool(ended.get("startedAt")) and (ended["exitCode"] > 128 or FROZEN in ended.get("message", ""))
 
 
 class PodPausing:
-    """Pauses where the document names an image. Helpers that others left are removed in any case."""
+    """Pauses and resumes member pods.
+
+    Pausing needs a helper image in the environment file. Helper pods that other runs left are removed even without one.
+    """
 
     def __init__(self, scope: MeshScope) -> None:
         self._scope = scope
@@ -77,6 +84,7 @@ class PodPausing:
         self._path = PODS.path(scope.mesh.helper_namespace)
 
     async def pause(self, member: str, *, held: Duration) -> None:
+        """Freeze a member's processes for at most ``max_duration``, and wait until they are frozen."""
         assert self._helper is not None
         scope, pod = self._scope, await self._scope.pods.of(member)
         if not pod.running or await self.paused({member: pod}):
@@ -105,20 +113,23 @@ class PodPausing:
         return frozenset(member for member, pod in pods.items() if pod.running and pod.container_id in frozen)
 
     async def _freezes(self, helper: Object) -> bool:
+        """Return whether a helper pod is running and reports that its target is frozen."""
         return MemberPod(helper, _CONTAINER).running and (await self._log(helper))[-1:] == [FROZEN]
 
     async def _log(self, helper: Object) -> list[str]:
         return (await self._scope.api.log(f"{self._path}/{name_of(helper)}", {"container": _CONTAINER})).decode().splitlines()
 
     async def resume(self, member: str = "") -> None:
-        """One member, or all."""
+        """Resume one member, or all members if none is given, by removing their helper pods."""
         await side_by_side(map(self._remove, await self._helpers(member)))
 
     async def _helpers(self, member: str = "") -> list[Object]:
+        """List the pause helper pods of one member or, without a member, of every run in the namespace."""
         pods = await self._scope.api.items(self._path, self._scope.selector(member))
         return [pod for pod in pods if MemberPod(pod, _CONTAINER).spec]
 
     async def _remove(self, helper: Object) -> None:
+        """Delete a pause helper pod and wait until it is gone, first resuming its target if the helper failed to."""
         if _left_frozen(helper):
             await self._thaw_after(helper)
         await self._scope.api.delete(f"{self._path}/{name_of(helper)}")
@@ -126,6 +137,7 @@ class PodPausing:
             await self._scope.api.until_one(self._path, name_of(helper), lambda found: found is None)
 
     async def _thaw_after(self, dead: Object) -> None:
+        """Run a new helper pod that resumes the container which a failed helper left frozen."""
         api, spec = self._scope.api, dead["spec"]
         metadata = {"generateName": "thaw-", "labels": dead["metadata"]["labels"]}
         image = self._helper.image if self._helper is not None else spec["containers"][0]["image"]

@@ -1,4 +1,4 @@
-"""Which means does what a lever call asks, what all of them have in force, and how all of it is taken back."""
+"""Dispatches actions on pods to their implementations, observes the active faults, and reverts them all."""
 
 from __future__ import annotations
 
@@ -33,7 +33,10 @@ from meshkit_chaos.slo import Duration
 
 
 class PodLevers:
-    """Keeps only measurements in memory: whatever is in force is read from the cluster."""
+    """Runs, observes and reverts all actions on member pods.
+
+    Only measurements are kept in memory. The active faults are always read from the cluster.
+    """
 
     def __init__(self, scope: MeshScope) -> None:
         self._scope = scope
@@ -41,7 +44,11 @@ class PodLevers:
         self._links, self._limits = PodLinks(scope), PodLimits(scope)
 
     async def pull(self, call: LeverCall, *, held: Duration, restarts: bool) -> None:
-        """``held``: when the cluster ends the fault by itself. ``restarts``: a member that ends is wanted back at once."""
+        """Run one action on a member's pod.
+
+        The cluster ends the fault by itself after ``max_duration``. With ``restarts``, a killed or stopped member restarts
+        immediately.
+        """
         match call:
             case Kill():
                 await self._ending.crash(call.member, held=None if restarts else held)
@@ -65,6 +72,7 @@ class PodLevers:
                 raise EnvironmentProblem(f"{lever_name(call)} is not possible on a pod")
 
     async def observe(self) -> dict[str, MemberState]:
+        """Return each member's state, including pauses, network faults and resource limits."""
         pods = await self._scope.pods.look()
         paused, layers, limits = await asyncio.gather(
             self._pausing.paused(pods), self._links.layers(pods), self._limits.readings(pods)
@@ -83,8 +91,8 @@ class PodLevers:
         await self._limits.close()
 
     async def undo_all(self) -> None:
-        """Of every run in the namespace, so only for whoever holds its Lease."""
+        """Revert the faults of every run in the namespace. Only the holder of the Lease may call this."""
         try:
             await side_by_side((self._pausing.resume(), self._ending.let_go(), self._limits.lift()))
         finally:
-            await self._links.unshape()  # last: Chaos Mesh enters a pod's network through a container that runs
+            await self._links.unshape()  # last: Chaos Mesh enters a pod's network through a running container

@@ -1,4 +1,4 @@
-"""What all levers work with: one namespace, its members' pods, its Lease, and the labels by which faults are found."""
+"""The shared context of actions on pods: the namespace, its pods, its Lease, and the labels that identify faults."""
 
 from __future__ import annotations
 
@@ -23,7 +23,11 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MeshScope:
-    """``patience``: for the cluster to do what a lever asks. ``ends_within`` and ``ready_within``: for a member."""
+    """The API client, pods, Lease and timeouts that all actions on one environment's pods share.
+
+    ``action_timeout`` limits how long the cluster may take to carry out an action. ``stop_within`` and ``ready_within`` limit
+    how long a member may take to exit and to become ready.
+    """
 
     api: KubeApi
     mesh: KubernetesMesh
@@ -39,7 +43,10 @@ class MeshScope:
         return self.mesh.namespace
 
     def metadata(self, what: str, member: str, **notes: str) -> Object:
-        """Of a new fault. Its name is short because Chaos Mesh makes keys of annotations from it."""
+        """Return the metadata for a new fault object: a random name, labels, annotations and the Lease as its owner.
+
+        The name is short, because Chaos Mesh builds annotation keys from it.
+        """
         labels = {"namespace": self.namespace, "marker": self.marker, "member": member}
         return {
             "name": f"{what}-{secrets.token_hex(4)}",
@@ -49,29 +56,36 @@ class MeshScope:
         }
 
     def helper_metadata(self, what: str, member: str, **notes: str) -> Object:
-        """Of a new helper pod. It has no owner in another namespace, because the cluster would treat that owner as gone."""
+        """Return the metadata for a new helper pod.
+
+        A helper in another namespace has no owner, because the cluster would treat that owner as gone.
+        """
         metadata = self.metadata(what, member, **notes)
         if self.mesh.helper_namespace != self.namespace:
             del metadata["ownerReferences"]
         return metadata
 
     def selector(self, member: str = "") -> str:
-        """This environment's faults on one member; without one, those of every run in the namespace."""
+        """Return the label selector for this environment's faults on a member or, without one, all faults in the namespace."""
         return f"{PREFIX}marker={self.marker},{PREFIX}member={member}" if member else f"{PREFIX}namespace={self.namespace}"
 
     def trouble(self, member: str) -> str:
+        """Return the reason why a member's pod is not ready."""
         pod = self.pods.last.get(member)
         return pod.trouble if pod is not None else "it has no pod"
 
 
 def noted(fault: Object, key: str) -> str:
-    """A label or an annotation that ``MeshScope.metadata`` gave it."""
+    """Return the value of one of this tool's labels or annotations on an object, or "" if it is missing."""
     return str({**at(fault, "metadata.labels", {}), **at(fault, "metadata.annotations", {})}.get(PREFIX + key, ""))
 
 
 @asynccontextmanager
 async def in_time(limit: Duration, failure: str, why: Callable[[], str] = str, *, hint: str = "") -> AsyncIterator[None]:
-    """Raises EnvironmentProblem once the time is over. Whoever cancels it earlier finds the same words as a note."""
+    """Limit the duration of the block, and raise EnvironmentProblem with ``failure`` and ``explain()`` on a timeout.
+
+    If the block is cancelled earlier, the same message is added to the cancellation as a note.
+    """
     try:
         async with asyncio.timeout(limit.seconds):
             yield
@@ -83,7 +97,10 @@ async def in_time(limit: Duration, failure: str, why: Callable[[], str] = str, *
 
 
 async def side_by_side(work: Iterable[Awaitable[T]]) -> list[T]:
-    """As ``gather``, but a failure is raised only when all have ended: nothing may go on injecting behind the undo's back."""
+    """Like ``asyncio.gather``, but raise a failure only after all awaitables have finished.
+
+    This ensures that no injection is still in progress when the revert starts.
+    """
     results = []
     for result in await asyncio.gather(*work, return_exceptions=True):
         if isinstance(result, BaseException):

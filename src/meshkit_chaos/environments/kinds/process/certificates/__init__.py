@@ -1,4 +1,4 @@
-"""The certificates that a run issues for its members: an authority of its own, what everybody got, and what a member serves."""
+"""TLS certificates that a run issues for its members: its own CA, the issued files, and what a member serves."""
 
 from meshkit_chaos.environments.kinds.process.certificates.clients import MemberClients
 from meshkit_chaos.environments.kinds.process.certificates.handshake import Served, served

@@ -1,6 +1,6 @@
-"""An authority that lives as long as a run, and what it signs: PEM texts.
+"""Create a certificate authority for one run, and issue certificates from it in PEM format.
 
-Takes names, a time, and a kind of key. The library is imported when the first certificate is made.
+The ``cryptography`` library is imported when the first certificate is created.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ _RSA_BITS: Final = 2048
 
 @dataclass(frozen=True, slots=True)
 class Pair:
-    """A certificate and its private key, which no ``repr`` shows."""
+    """A PEM certificate and its private key, which is left out of the ``repr``."""
 
     cert: str
     key: str = field(repr=False)
@@ -31,18 +31,19 @@ class Pair:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Validity:
-    """From when until when, in seconds of the wall clock."""
+    """The validity period of a certificate, in seconds since the epoch."""
 
     begins: float
     ends: float
 
     @property
     def instants(self) -> tuple[datetime, datetime]:
+        """The start and end of the period as UTC datetimes."""
         return datetime.fromtimestamp(self.begins, UTC), datetime.fromtimestamp(self.ends, UTC)
 
 
 def new_authority(valid: Validity, kind: KeyKind) -> Pair:
-    """One that nobody knows yet; no two have the same name."""
+    """Create a self-signed certificate authority with a unique name."""
     from cryptography import x509  # noqa: PLC0415  # start-up time
 
     key = _new_key(kind)
@@ -52,7 +53,11 @@ def new_authority(valid: Validity, kind: KeyKind) -> Pair:
 
 
 def issue(authority: Pair, *, names: Iterable[str], valid: Validity, kind: KeyKind, key: str = "") -> Pair:
-    """For servers and for clients. ``names``: the first is the subject; addresses are told from names. ``key``: one to keep."""
+    """Issue a certificate for server and client authentication, signed by ``authority``.
+
+    The first of ``names`` is the subject, and each may be a DNS name or an IP address. ``key`` is an existing private key to
+    reuse.
+    """
     from cryptography import x509  # noqa: PLC0415  # start-up time
     from cryptography.x509.oid import ExtendedKeyUsageOID  # noqa: PLC0415  # start-up time
 
@@ -80,7 +85,7 @@ def _new_key(kind: KeyKind) -> CertificateIssuerPrivateKeyTypes:
 def _loaded(key: str) -> CertificateIssuerPrivateKeyTypes:
     from cryptography.hazmat.primitives.serialization import load_pem_private_key  # noqa: PLC0415  # start-up time
 
-    return load_pem_private_key(  # type: ignore[return-value]  # it is one that we made
+    return load_pem_private_key(  # type: ignore[return-value]  # we generated this key
         key.encode(), None, unsafe_skip_rsa_key_validation=True
     )
 
@@ -92,6 +97,7 @@ def _name(text: str) -> x509.Name:
 
 
 def _general(name: str) -> x509.GeneralName:
+    """Return a subject alternative name: an IP address if ``name`` parses as one, and a DNS name otherwise."""
     from cryptography import x509  # noqa: PLC0415  # start-up time
 
     try:
@@ -137,6 +143,7 @@ def _builder(
 def _signed(
     builder: x509.CertificateBuilder, *, by: CertificateIssuerPrivateKeyTypes, key: CertificateIssuerPrivateKeyTypes
 ) -> Pair:
+    """Sign a certificate with the key ``signer``, and return it in PEM format with its own private ``key``."""
     from cryptography.hazmat.primitives import hashes, serialization  # noqa: PLC0415  # start-up time
 
     private = key.private_bytes(serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())

@@ -1,7 +1,8 @@
-"""HTTP clients for members: one that only observes them, and ones that judge them as a user would.
+"""HTTP clients for members: one that only observes them, and one that verifies them as a user's client would.
 
-If the run issued the certificates, the observer accepts any, so that a certificate fault does not hide the member.
-An open connection hides an expired certificate, and a server that accepts no new connections.
+If the run issued the certificates, the observing client accepts any certificate, so that a certificate fault does not hide the
+member. The verifying client reconnects for each request, because an open connection hides an expired certificate and a server
+that accepts no new connections.
 """
 
 from __future__ import annotations
@@ -21,7 +22,10 @@ _ANEW: Final = httpx2.Limits(max_connections=1000, max_keepalive_connections=0)
 
 
 class MemberClients:
-    """Made when they are first needed: certificates are there once the mesh is deployed. ``connect``: where not as usual."""
+    """The HTTP clients for an environment's members, created on first use because certificates exist only after deployment.
+
+    ``connect`` opens connections if members cannot be reached directly.
+    """
 
     def __init__(self, description: EnvironmentDescription, data: Path, connect: Connect | None) -> None:
         self._description, self._connect = description, connect
@@ -30,13 +34,16 @@ class MemberClients:
 
     @cached_property
     def seeing(self) -> httpx2.AsyncClient:
+        """The HTTP client for observing members, which reuses connections and skips verifying certificates
+        that the run issued.
+        """
         if self._issued is None:
             return member_client(self._description.tls, Path(self._description.path).parent, connect=self._connect)
         return member_client(self._issued.tls(insecure=True), Path(), connect=self._connect)
 
     @cached_property
     def connecting(self) -> httpx2.AsyncClient:
-        """Verifies certificates, and opens a new connection for each request."""
+        """The HTTP client that verifies certificates and opens a new connection for each request."""
         if self._issued is None:
             return member_client(
                 self._description.tls, Path(self._description.path).parent, connect=self._connect, limits=_ANEW
@@ -44,7 +51,10 @@ class MemberClients:
         return member_client(self._issued.tls(), Path(), connect=self._connect, limits=_ANEW)
 
     def judging(self, *, keep_alive: bool) -> httpx2.AsyncClient:
-        """Issued certificates can be faulted, so they are verified in a new handshake whatever ``keep_alive`` says."""
+        """Return the HTTP client for a check that should see a member as a user would.
+
+        Faults can replace issued certificates, so these are verified in a new handshake regardless of ``keep_alive``.
+        """
         return self.seeing if keep_alive and self._issued is None else self.connecting
 
     async def close(self) -> None:

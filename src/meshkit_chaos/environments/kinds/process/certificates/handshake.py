@@ -1,6 +1,6 @@
-"""A new handshake with a member: which certificate it serves now, and what a client that looks closely says to it.
+"""Open a new TLS handshake with a member to see which certificate it serves and whether a client accepts it.
 
-Takes how the member is reached; gives what was seen. Connections that are open already would tell nothing: they last.
+Existing connections show nothing, because they outlive a change of certificate.
 """
 
 from __future__ import annotations
@@ -22,18 +22,25 @@ _PIECE: Final = 65536
 
 @dataclass(frozen=True, slots=True)
 class Served:
-    """``digest``: of the certificate. ``refusal``: OpenSSL's number for why it is not believed, 0 where it is."""
+    """The certificate that a member served in a handshake.
+
+    ``digest`` is its SHA-256. ``verify_code`` is OpenSSL's code for why verification failed, or 0 if it succeeded.
+    """
 
     digest: str
     refusal: int
 
 
 def digest_of(pem: str) -> str:
+    """Return the SHA-256 of a PEM certificate's DER encoding."""
     return hashlib.sha256(ssl.PEM_cert_to_DER_cert(pem)).hexdigest()
 
 
 async def served(connect: Connect, host: str, port: int, files: TlsFiles) -> Served | None:
-    """None where nobody answers, or not by TLS. ``files``: what we show, and whom we believe."""
+    """Return the certificate that a server presents and its verification result, or None if no TLS server responds.
+
+    ``files`` holds our client certificate and the authorities that we trust.
+    """
     try:
         async with asyncio.timeout(_WITHIN_S):
             seen = await _shake_hands(connect, host, port, _context(files, closely=False))
@@ -54,7 +61,7 @@ def _context(files: TlsFiles, *, closely: bool) -> ssl.SSLContext:
 
 
 async def _shake_hands(connect: Connect, host: str, port: int, context: ssl.SSLContext) -> str:
-    """The digest of what is served. Raises OSError."""
+    """Perform a TLS handshake and return the SHA-256 of the server's certificate. Raises OSError."""
     reader, writer = await connect(host, port)
     heard, to_say = ssl.MemoryBIO(), ssl.MemoryBIO()
     talk = context.wrap_bio(heard, to_say, server_hostname=host)
@@ -71,7 +78,7 @@ async def _shake_hands(connect: Connect, host: str, port: int, context: ssl.SSLC
 
 
 def _agreed(talk: ssl.SSLObject) -> bool:
-    """Whether nothing more need be heard."""
+    """Continue a TLS handshake, and return whether it is complete."""
     try:
         talk.do_handshake()
     except ssl.SSLWantReadError:

@@ -1,7 +1,7 @@
-"""What a run issued, kept in the environment's data folder until that is removed: nowhere else is any of its keys.
+"""Store the certificates and keys that a run issues, in the environment's data directory and nowhere else.
 
-Takes the folder; gives each member's files, and those of whoever observes members. What was issued first stays there, so that
-it is put back without the library and without the runner.
+The store provides each member's files and the observer's. The original certificates stay there, so they can be restored without
+the ``cryptography`` library and without the runner.
 """
 
 from __future__ import annotations
@@ -26,20 +26,23 @@ _OBSERVER: Final = ".observer"
 _ROOT: Final = ".authority"
 _NEXT: Final = ".next-authority"
 _EARLIER_S: Final = 3600.0
-"""So long before now they begin: clocks differ, and some faults move them."""
+"""How far in the past certificates become valid, because clocks differ and some faults shift them."""
 Files = dict[str, str]
-"""PEM texts by what they are: ``cert``, ``key`` and ``authority``."""
+"""PEM texts by role: ``cert``, ``key`` and ``authority``."""
 
 
 class Issued:
-    """Of the environment whose data lies in ``data``."""
+    """The certificates issued for the environment whose data directory is ``data``."""
 
     def __init__(self, data: Path, certificates: Certificates) -> None:
         self._folder = data / _FOLDER
         self._certificates = certificates
 
     def issue_all(self, specs: Iterable[MemberSpec]) -> None:
-        """For a mesh that is about to start. Raises CannotRun where they cannot be written."""
+        """Create the authority, and issue certificates for the observer and every member before they start.
+
+        Raises CannotRun if the files cannot be written.
+        """
         kind, valid = self._certificates.key, self._from_now()
         root = new_authority(valid, kind)
         try:
@@ -55,21 +58,25 @@ class Issued:
             ) from error
 
     def names_of(self, spec: MemberSpec) -> tuple[str, ...]:
+        """Return the host names and addresses for which a member's certificate is valid."""
         more = (render(name, spec.values) for name in self._certificates.names)
         return (spec.name, spec.values["member.host"], "localhost", *more)
 
     def of(self, member: str) -> Files:
-        """As it was deployed. Raises OSError."""
+        """Return the certificate, key and authority that a member was deployed with. Raises OSError."""
         return read(self._folder / member)
 
     def in_its_folder(self, member: str) -> dict[str, str]:
-        """The same by the paths at which the member finds them."""
+        """Return a member's original PEM files, keyed by their paths in the member's directory."""
         return {self._certificates.files[what]: text for what, text in self.of(member).items()}
 
     def another(
         self, *, names: Iterable[str], key: str = "", authority: Pair | None = None, ended_s: float | None = None
     ) -> Pair:
-        """One more; ``ended_s``: so long ago its time was over."""
+        """Issue another certificate, signed by the run's authority unless ``authority`` is given.
+
+        ``key`` is a private key to reuse. With ``expired_s``, the certificate expired that many seconds ago.
+        """
         valid = self._from_now()
         if ended_s is not None:
             shift = valid.ends - SystemClock().wall_ns() / 1e9 + ended_s
@@ -78,7 +85,10 @@ class Issued:
         return issue(authority or Pair(root[CERT], root[KEY]), names=names, valid=valid, kind=self._certificates.key, key=key)
 
     def next_authority(self) -> Pair:
-        """The one that replaces the first: the same for all members, who then believe each other."""
+        """Return the authority that replaces the original one, creating it on first use.
+
+        All members get the same replacement, so that they trust each other.
+        """
         place = self._folder / _NEXT
         if not (place / KEY).exists():
             root = new_authority(self._from_now(), self._certificates.key)
@@ -87,17 +97,18 @@ class Issued:
         return Pair(found[CERT], found[KEY])
 
     def tls(self, *, insecure: bool = False) -> TlsFiles:
-        """What observers show, and whom they believe."""
+        """Return the client certificate, key and trusted authority with which the tool connects to members."""
         own = self._folder / _OBSERVER
         return TlsFiles(ca=str(own / AUTHORITY), certificate=str(own / CERT), key=str(own / KEY), insecure=insecure)
 
     def _from_now(self) -> Validity:
+        """Return a validity period from shortly before now until the configured lifetime has passed."""
         now = SystemClock().wall_ns() / 1e9
         return Validity(begins=now - _EARLIER_S, ends=now + self._certificates.lifetime.seconds)
 
 
 def write_private(folder: Path, files: Files) -> None:
-    """Each for this user's eyes only, from its first byte on."""
+    """Write PEM files into a directory, readable only by this user from the moment they are created."""
     folder.mkdir(mode=0o700, exist_ok=True)
     for what, text in files.items():
         (folder / what).touch(mode=0o600)
@@ -105,18 +116,21 @@ def write_private(folder: Path, files: Files) -> None:
 
 
 def read(folder: Path) -> Files:
-    """Raises OSError."""
+    """Read every file in a directory, by file name. Raises OSError."""
     return {file.name: file.read_text(encoding="ascii") for file in folder.iterdir()}
 
 
 def issue_certificates(description: EnvironmentDescription, data: Path, specs: Iterable[MemberSpec]) -> None:
-    """For all of a mesh that is about to start; nothing where its document asks for none."""
+    """Issue certificates for all members before they start, if the environment file asks for certificates."""
     if description.certificates is not None:
         Issued(data, description.certificates).issue_all(specs)
 
 
 def with_certificates(spec: MemberSpec, description: EnvironmentDescription, data: Path) -> MemberSpec:
-    """The member with its certificates among the files of its first start. Never to be written down: there is a key in it."""
+    """Return the member spec with its certificate files added to the files written at its first start.
+
+    The result contains a private key, so it must never be saved.
+    """
     if description.certificates is None:
         return spec
     own = Issued(data, description.certificates).in_its_folder(spec.name)

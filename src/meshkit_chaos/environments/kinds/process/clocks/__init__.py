@@ -1,1 +1,1 @@
-"""Clocks of members: how a running program is given another time than the machine's, and what time it truly has."""
+"""Per-member clocks: giving a running program a different time from the machine's, and measuring the result."""

@@ -1,7 +1,7 @@
-"""Which members ask the C library for the time, told from their programs before anything is started.
+"""Determine from their executables, before anything starts, which members ``libfaketime`` cannot affect.
 
-Only those can be given another time. A program that is linked statically loads no library, and Go asks the kernel itself. One
-that allocates with jemalloc asks for the time before ``libfaketime`` can tell it, and hangs.
+Only programs that get the time from the C library can be given another time. A statically linked program loads no library, and
+Go calls the kernel directly. A program that uses jemalloc reads the time before ``libfaketime`` is ready, and hangs.
 """
 
 from __future__ import annotations
@@ -26,9 +26,9 @@ _OTHER_ALLOCATOR: Final = "set `env: {LD_PRELOAD: libc_malloc_debug.so.0}` so th
 
 
 def unmoved(description: EnvironmentDescription, among: Collection[str]) -> Iterator[str]:
-    """Each program that has the machine's clock whatever is done, with the members that run it.
+    """Yield a message for each program whose clock cannot be changed, naming the members that run it.
 
-    ``among``: the members that matter; all where there is none. A program that is not there yet says nothing.
+    Only the members in ``among`` are checked, or all if it is empty. A program that does not exist yet is skipped.
     """
     members: dict[tuple[Path, bool], list[str]] = {}
     for member in description.members:
@@ -40,9 +40,9 @@ def unmoved(description: EnvironmentDescription, among: Collection[str]) -> Iter
 
 
 def deaf(program: Path, *, preloads: bool = False) -> str:
-    """Why a program cannot be given another time; empty where it can, or where that cannot be told.
+    """Return why ``libfaketime`` cannot change a program's time, or an empty string if it can or that is unknown.
 
-    ``preloads``: its environment names libraries that come before its own, so another allocator may be among them.
+    ``preloads`` means that the program's environment sets ``LD_PRELOAD``, which may replace its allocator.
     """
     file = _executed(program)
     try:
@@ -70,6 +70,7 @@ def deaf(program: Path, *, preloads: bool = False) -> str:
 
 
 def _program(command: tuple[str, ...], description: EnvironmentDescription) -> Path | None:
+    """Return the path of the program that a member's command runs, or None if it cannot be resolved yet."""
     values = {f"var.{name}": text for name, text in description.vars.items()}
     folder = Path(description.path).parent
     try:
@@ -81,7 +82,7 @@ def _program(command: tuple[str, ...], description: EnvironmentDescription) -> P
 
 
 def _executed(program: Path) -> Path:
-    """Of a script, what runs it."""
+    """Follow a script's shebang lines to the binary that runs it. Any other program is returned unchanged."""
     for _ in range(_MOST_INTERPRETERS):
         try:
             with program.open("rb") as file:

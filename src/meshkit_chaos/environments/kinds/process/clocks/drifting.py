@@ -1,7 +1,8 @@
-"""The process that keeps a member's clock drifting: it moves it on, a little at a time. A condition starts it, not people.
+"""A background process that makes a member's clock drift by advancing its offset in small steps.
 
-``libfaketime`` knows speeds, but with one of them whoever waits by the monotonic clock waits for ever. So the clock is moved in
-steps of a millisecond, as far as that can be done. It ends when the clock is right, and is found by the environment's marker.
+The clock condition starts it; users do not. ``libfaketime`` supports clock speeds, but with one set, waits on the monotonic
+clock never end. The offset therefore moves in steps of about a millisecond. The process exits when the clock stops drifting,
+and is found by the environment's marker.
 """
 
 from __future__ import annotations
@@ -21,7 +22,10 @@ _OFTEN_S, _SELDOM_S = 0.01, 0.2
 
 
 def keep(file: ClockFile) -> None:
-    """Until nothing is asked for any more, or the file is gone. A disk that is full now may have room again."""
+    """Keep updating a clock file until no drift is requested or the file is gone.
+
+    Write errors are ignored, because a full disk may have space again later.
+    """
     clock = SystemClock()
     while True:
         try:
@@ -36,12 +40,12 @@ def keep(file: ClockFile) -> None:
 
 
 def pause(moved: ClockShift) -> float:
-    """Seconds until it is a step further."""
+    """Return the seconds to sleep until the clock has drifted by one step, within fixed bounds."""
     return min(max(_STEP_NS / abs(moved.gains), _OFTEN_S), _SELDOM_S)
 
 
 def main() -> None:
-    if not os.fork():  # who started it need not wait for its end
+    if not os.fork():  # so that the caller need not wait
         os.setsid()
         keep(ClockFile(Path(sys.argv[1])))
 

@@ -1,7 +1,7 @@
-"""The file that tells a member's processes how far their clock is off, in the words of ``libfaketime``: ``+SECONDS``.
+"""The file that gives a member's processes their clock offset, in the ``libfaketime`` format ``+SECONDS``.
 
-Before it stands a remark with what was asked for, so that whoever comes next goes on from there. The file is replaced as a
-whole. To set the clock right needs no room on a disk: a second name of a file that was there from the start takes its place.
+A comment on the first line records the requested shift, so that another process can continue from it. The file is replaced
+atomically. Resetting the clock needs no disk space, because a hard link to a file created at the start takes its place.
 """
 
 from __future__ import annotations
@@ -23,9 +23,10 @@ _READABLE: Final = 0o644
 
 @dataclass(frozen=True, slots=True)
 class ClockShift:
-    """What was asked for: so many nanoseconds ahead at ``since`` (monotonic), and how many more each second.
+    """A requested clock offset with linear drift.
 
-    ``steps``: the part of it that was there at once.
+    The clock is ``ahead`` nanoseconds ahead at the monotonic time ``since``, and gains ``gains`` nanoseconds each second.
+    ``steps`` is the part of the offset that comes from jumps and not from drift.
     """
 
     since: int = 0
@@ -34,11 +35,14 @@ class ClockShift:
     steps: int = 0
 
     def at(self, now: int) -> int:
-        """Nanoseconds ahead."""
+        """Return how many nanoseconds the clock is ahead at the monotonic time ``now``."""
         return self.ahead + self.gains * (now - self.since) // 10**9
 
     def then(self, conditions: Sequence[MovedClock], now: int) -> ClockShift:
-        """Steps come and go with who asked for them. What was gained over time stays gained while anything is asked for."""
+        """Return the shift that results when exactly these clock conditions are active from ``now`` on.
+
+        A jump lasts as long as its condition. Accumulated drift remains while any condition is active.
+        """
         if not conditions:
             return ClockShift()
         steps = sum(round(one.ahead * 10**9) for one in conditions)
@@ -49,15 +53,15 @@ class ClockShift:
 
 
 class ClockFile:
-    """In a folder of its own."""
+    """The ``libfaketime`` offset file of one member, kept in its own directory."""
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
         self.path = folder / _FILE
 
     def make(self) -> None:
-        """The clock is right where nobody said otherwise."""
-        self._folder.mkdir(parents=True, exist_ok=True, mode=0o755)  # its member may be another user
+        """Create the file with a zero offset, unless it already exists."""
+        self._folder.mkdir(parents=True, exist_ok=True, mode=0o755)  # the member may run as another user
         if not self.path.exists():
             (self._folder / _ALWAYS_RIGHT).write_text(_RIGHT, encoding="ascii")
             (self._folder / _ALWAYS_RIGHT).chmod(_READABLE)
@@ -68,27 +72,31 @@ class ClockFile:
         return (self._folder / _EVER).exists()
 
     def moved(self) -> ClockShift:
-        """As whoever moved it last left it."""
+        """Return the clock shift that was last written to the file."""
         first = self.path.read_text(encoding="ascii").splitlines()[0]
         return ClockShift(*map(int, first[1:].split())) if first.startswith("#") else ClockShift()
 
     def move(self, moved: ClockShift, now: int) -> None:
-        """No fractions are written: which mark they have depends on the member's language."""
+        """Atomically write a shift, with its offset at the monotonic time ``now``.
+
+        The offset has no fraction, because the decimal separator depends on the member's locale.
+        """
         (self._folder / _EVER).touch()
         following = self._folder / _NEXT
-        following.unlink(missing_ok=True)  # it may be another name of the one that is always right
+        following.unlink(missing_ok=True)  # it may be a hard link to the zero-offset file
         remark = f"# {moved.since} {moved.ahead} {moved.gains} {moved.steps}"
         following.write_text(f"{remark}\n{moved.at(now):+d}e-9\n", encoding="ascii")
         following.chmod(_READABLE)
         following.replace(self.path)
 
     def set_right(self) -> None:
+        """Set the clock offset back to zero, in a way that works on a full disk."""
         following = self._folder / _NEXT
         following.unlink(missing_ok=True)
         try:
             os.link(self._folder / _ALWAYS_RIGHT, following)
             following.replace(self.path)
-        except OSError:  # no room even for a name: the first line is all that counts, and it is written over
+        except OSError:  # no space even for a link: overwrite in place
             with self.path.open("r+b") as file:
                 file.write(_RIGHT.encode())
                 file.truncate()

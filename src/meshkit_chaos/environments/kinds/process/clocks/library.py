@@ -1,7 +1,7 @@
-"""``libfaketime``, which gives a program that asks the C library for the time another one: where it is, and how it is loaded.
+"""Locate and configure ``libfaketime``, which changes the time that a program gets from the C library.
 
-Each process that loads it wants a semaphore and a page of shared memory, and leaves its own behind when it is killed. So a
-member's processes are given one of each, whose names hold the environment's marker: whoever comes later can remove them.
+Each process that loads it needs a semaphore and a page of shared memory, and leaks its own when it is killed. A member's
+processes therefore share one of each, named after the environment's marker, so that any later process can remove them.
 """
 
 from __future__ import annotations
@@ -18,21 +18,22 @@ from meshkit_chaos.environments.state import MemberSpec
 from meshkit_chaos.scenario.environment import OwnClock
 
 FILE: Final = "libfaketimeMT.so.1"
-_SHARED: Final = Path("/dev/shm")  # noqa: S108  # where the C library keeps what processes share by name
+_SHARED: Final = Path("/dev/shm")  # noqa: S108  # where libc keeps named shared objects
 _NOTHING_YET: Final = b"\xff" * 4096
 
 
 def library() -> Path | None:
-    """One that somebody built for this machine comes before the distribution's."""
+    """Return the path of ``libfaketime``, or None. A locally built copy is preferred to the distribution's."""
     own = f"{platform.machine()}-linux-gnu*"
     places = (f"local/lib/{own}", "local/lib", f"lib/{own}", "lib64", "lib")
     return next((file for place in places for file in sorted(Path("/usr").glob(f"{place}/faketime/{FILE}"))), None)
 
 
 def variables(file: Path, loaded: Path, clock: OwnClock, *, spec: MemberSpec, marker: str) -> dict[str, str]:
-    """By which a program has the time that ``file`` says, and looks there each time it asks. Files keep their time stamps.
+    """Return the environment variables that make a program read its clock offset from ``file`` on every time call.
 
-    Where the monotonic clock is left alone, waits by it must be, too: of themselves, they would return at once.
+    File timestamps are not faked. If the monotonic clock is not faked, waits on it must not be adjusted either, or they would
+    return at once.
     """
     before = spec.env.get("LD_PRELOAD", "")
     only_wall = {"FAKETIME_DONT_FAKE_MONOTONIC": "1", "FAKETIME_FORCE_MONOTONIC_FIX": "0"}
@@ -48,9 +49,10 @@ def variables(file: Path, loaded: Path, clock: OwnClock, *, spec: MemberSpec, ma
 
 
 def share(spec: MemberSpec, marker: str, owner: Owner | None) -> None:
-    """Make what the member's processes share. The semaphore is a new one: a process may have been killed that held the last.
+    """Create the shared memory page and semaphore that ``libfaketime`` uses in a member's processes.
 
-    ``owner``: whose it is, where the member runs as another user.
+    The semaphore is always recreated, because a killed process may have held the old one. ``owner`` is set if the member runs
+    as another user.
     """
     name = _name(spec, marker)
     with contextlib.suppress(OSError):
@@ -68,7 +70,7 @@ def share(spec: MemberSpec, marker: str, owner: Owner | None) -> None:
 
 
 def unshare(spec: MemberSpec, marker: str) -> tuple[str, ...]:
-    """Remove it; what is left, in words."""
+    """Remove a member's ``libfaketime`` shared memory and semaphore, and return a message for each failure."""
     name, left = _name(spec, marker), []
     for file in (_page(name), _semaphore(name)):
         try:
@@ -83,6 +85,7 @@ def _name(spec: MemberSpec, marker: str) -> str:
 
 
 def _page(name: str) -> Path:
+    """Return the path in ``/dev/shm`` of the shared memory object with this name."""
     return _SHARED / name[1:]
 
 

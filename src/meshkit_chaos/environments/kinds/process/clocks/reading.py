@@ -1,6 +1,6 @@
-"""What time a member's processes have: a tiny program is started with their clock, and asked.
+"""Measure a member's clock by starting a small program with the same clock and asking it for the time.
 
-An answer lies between two looks at the machine's clock, so each reading says how far it may be wrong.
+Each reply falls between two readings of the machine's clock, which gives every measurement an error bound.
 """
 
 from __future__ import annotations
@@ -22,12 +22,12 @@ _ASKED: Final = 5
 _PAUSE_S: Final = 0.02
 _LONG_NS: Final = 10**9
 _EXACT: Final = 0.2
-"""How far a speed may be wrong, as a share of what it should differ by."""
+"""The allowed error of a measured drift rate, as a share of the expected rate."""
 
 
 @dataclass(frozen=True, slots=True)
 class ClockLook:
-    """In nanoseconds: ``ahead`` of the machine's clock, give or take ``doubt``, ``at`` an instant of it."""
+    """A clock's offset ``ahead`` of the machine's clock, ± ``uncertainty``, at the wall time ``at``, all in nanoseconds."""
 
     ahead: float
     doubt: float
@@ -35,17 +35,20 @@ class ClockLook:
 
 
 class ClockProgram:
-    """The program, as long as it runs."""
+    """A running helper process that reports the time as a member's clock shows it."""
 
     def __init__(self, process: asyncio.subprocess.Process) -> None:
         self._process = process
 
     async def read(self) -> ClockLook:
-        """The best of a few answers."""
+        """Measure the clock offset several times, and return the reading with the least uncertainty."""
         return min([await self._once() for _ in range(_ASKED)], key=lambda reading: reading.doubt)
 
     async def gains(self, wanted: float) -> float:
-        """How much it gains on the machine's clock, as a share: as soon as that is ``wanted``, or else over a whole second."""
+        """Return how fast the clock gains on the machine's clock, in seconds per second.
+
+        Returns as soon as the measurement confirms ``expected``, and otherwise after a full second.
+        """
         first = await self.read()
         while True:
             await asyncio.sleep(_PAUSE_S)
@@ -56,6 +59,7 @@ class ClockProgram:
                 return gained
 
     async def _once(self) -> ClockLook:
+        """Measure the clock offset with one request to the helper process."""
         assert self._process.stdin is not None
         assert self._process.stdout is not None
         before = _CLOCK.wall_ns()
@@ -70,7 +74,10 @@ class ClockProgram:
 
 @asynccontextmanager
 async def asked(variables: Mapping[str, str]) -> AsyncIterator[ClockProgram]:
-    """Start the program with these variables; it ends with whoever asked. Raises EnvironmentProblem."""
+    """Run the clock helper process with these environment variables for the duration of the ``with`` block.
+
+    Raises EnvironmentProblem if it cannot be started or does not respond in time.
+    """
     try:
         process = await asyncio.create_subprocess_exec(
             *(sys.executable, "-I", "-S", "-c", _PROGRAM),

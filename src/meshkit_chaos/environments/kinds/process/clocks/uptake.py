@@ -1,6 +1,6 @@
-"""Whether a running process really has the member's clock, checked on that process.
+"""Verify that a running process really uses the member's clock, by inspecting that process.
 
-The program that was launched says little: a wrapper may start a static binary, scrub the environment or change the user.
+The launched program proves little: a wrapper may start a static binary, clear the environment or change the user.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ _LOADING_S: Final = 0.5
 
 
 def has_machine_clock(process: MarkedProcess, file: Path) -> bool:
-    """Whether the process cannot get its time from ``file``. False for one that is just starting or ending."""
+    """Return whether a process cannot get its time from the clock ``file``. False if it is just starting or exiting."""
     uptime = float(Path("/proc/uptime").read_text(encoding="ascii").split()[0])
     if uptime - process.started / os.sysconf("SC_CLK_TCK") < _LOADING_S:
         return False
@@ -34,9 +34,9 @@ def has_machine_clock(process: MarkedProcess, file: Path) -> bool:
 
 
 def has_read(process: MarkedProcess, shift: ClockShift, now: int) -> bool:
-    """Whether the offset in the process's own memory is one that the clock has had since it was moved.
+    """Return whether a process's memory holds an offset that the clock has had since it was shifted.
 
-    Where ptrace restrictions hide that memory, a process that has loaded the library is taken to have read it.
+    If ptrace restrictions hide the memory, a process that has loaded the library is assumed to have read the offset.
     """
     regions = mappings(process.pid)
     data = [one for one in regions if one.writable and one.path.endswith(library.FILE)]
@@ -58,7 +58,10 @@ def _loaded_library(pid: int) -> bool:
 
 
 def _misconfigured(pid: int, file: Path) -> bool:
-    """Programs that set their title overwrite all variables in ``/proc``, so only an intact environment counts."""
+    """Return whether a process's ``libfaketime`` variables point away from the clock ``file`` or override it.
+
+    Programs that set their title overwrite all variables in ``/proc``, so only an intact environment counts.
+    """
     variables = dict(entry.partition("=")[::2] for entry in proc_text(pid, "environ").split("\0"))
     if library.FILE not in variables.get("LD_PRELOAD", ""):
         return False
@@ -66,7 +69,7 @@ def _misconfigured(pid: int, file: Path) -> bool:
 
 
 def _can_read(pid: int, file: Path) -> bool:
-    """As the user and in the root directory that the process has now."""
+    """Return whether a process can read a file, given its current user and root directory."""
     users, groups = status_numbers(pid, "Uid"), status_numbers(pid, "Gid")
     if not users or not groups or not os.path.exists(f"/proc/{pid}/root{file}"):  # noqa: PTH110  # False if forbidden, too
         return False
@@ -75,7 +78,10 @@ def _can_read(pid: int, file: Path) -> bool:
 
 
 def _bypasses_libc(pid: int) -> bool:
-    """A Go program with cgo loads the library, and still asks the kernel for the time."""
+    """Return whether a process reads the time without the C library.
+
+    A Go program with cgo loads ``libfaketime``, but still calls the kernel for the time.
+    """
     program = Path(f"/proc/{pid}/exe")
     try:
         return _is_deaf(program.readlink(), program.stat().st_ino)
@@ -85,6 +91,7 @@ def _bypasses_libc(pid: int) -> bool:
 
 @cache
 def _is_deaf(program: Path, _inode: int) -> bool:
+    """Return whether ``libfaketime`` cannot affect a program. ``_inode`` only serves as part of the cache key."""
     from meshkit_chaos.environments.kinds.process.clocks.deaf import deaf  # noqa: PLC0415  # too heavy for the watchdog's start
 
     return bool(deaf(program, preloads=True))

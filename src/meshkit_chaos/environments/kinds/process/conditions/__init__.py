@@ -1,4 +1,4 @@
-"""Conditions that members can be put under where they are local processes: a module for each, and what keeps them in order."""
+"""Conditions, such as resource limits, for members that are local processes: one handler each, and their tracking."""
 
 from meshkit_chaos.environments.kinds.process.conditions.holder import Held, Holder
 from meshkit_chaos.environments.kinds.process.conditions.in_force import MemberConditions

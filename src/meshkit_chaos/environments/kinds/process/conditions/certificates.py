@@ -1,7 +1,7 @@
-"""Another certificate: the member's files are replaced, it is made to read them, and a new handshake tells what it serves.
+"""Replace a member's certificate files, make it reload them, and verify the result with a new handshake.
 
-What the member got when it was deployed lies in the environment's data folder and is put back from there. Before files are
-changed it is noted which process is to read them anew, so that whoever comes later can finish that.
+The original files are restored from the environment's data directory. Before any file changes, the process that must reload
+them is recorded, so that another process can finish the job after a crash.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ _LOOK_EVERY_S: Final = 0.05
 
 
 class OtherCertificates:
-    """Holds ``OtherCertificate``."""
+    """The condition handler that replaces a member's certificate, as an ``OtherCertificate`` specifies."""
 
     def lacking(self) -> str:
         return ""
@@ -51,7 +51,10 @@ class OtherCertificates:
         return {}
 
     async def apply(self, member: Held, conditions: Sequence[Condition]) -> None:
-        """The newest holds. Raises EnvironmentProblem."""
+        """Install the certificate of the newest condition, or restore the original if there is none.
+
+        Raises EnvironmentProblem.
+        """
         wanted = next((one for one in reversed(conditions) if isinstance(one, OtherCertificate)), None)
         noted = _noted(member)
         how = wanted or noted
@@ -61,7 +64,7 @@ class OtherCertificates:
             raise EnvironmentProblem(why, hint="remove `reconnect`, or set `restart: true`")
         try:
             if wanted is not None and wanted != noted:
-                await asyncio.to_thread(_issue_another, member, wanted)  # new keys take their time
+                await asyncio.to_thread(_issue_another, member, wanted)  # key generation is slow
             files = _issued(member).of(member.spec.name) if wanted is None else read(member.notes / _OTHER)
             await _hand_over(member, files, how)
             if wanted is None:
@@ -71,17 +74,20 @@ class OtherCertificates:
             raise EnvironmentProblem(f"the certificate of {member.spec.name} cannot be replaced: {error}") from error
 
     async def look(self, member: Held) -> Mapping[Figure, float] | None:
-        """Once the member's own certificate was seen to be served again, nothing is in force."""
+        """Measure whether the member serves the replacement certificate, and how its verification ends.
+
+        Returns None once the member has been seen serving its original certificate again.
+        """
         if not member.processes or not (member.notes / _OTHER).exists():
             return None
         now = None if member.processes[0].stopped else await _served(member)
         if _noted(member) is None:
             own = digest_of(_issued(member).of(member.spec.name)[CERT])
             if now is not None and now.digest == own:
-                shutil.rmtree(member.notes / _OTHER, ignore_errors=True)  # others may look at the same time
+                shutil.rmtree(member.notes / _OTHER, ignore_errors=True)  # other processes may measure concurrently
                 return None
             return {Figure.CERTIFICATE_SERVED: 0.0 if now is None else 1.0}
-        if now is None:  # it is busy, frozen or starting: what was seen last still counts
+        if now is None:  # busy, frozen or starting: use the last result
             return _seen_last(member)
         figures = {
             Figure.CERTIFICATE_SERVED: float(now.digest == digest_of(read(member.notes / _OTHER)[CERT])),
@@ -96,6 +102,7 @@ class OtherCertificates:
 
 
 def _certificates(member: Held) -> Certificates:
+    """Return the environment's ``certificates`` settings. Raises EnvironmentProblem if it has none."""
     if member.description.certificates is None:
         said = f"environment {member.description.name} issued no certificates that could be replaced"
         raise EnvironmentProblem(said, hint="add `certificates: {port: …}` to the environment file")
@@ -107,19 +114,21 @@ def _issued(member: Held) -> Issued:
 
 
 def _noted(member: Held) -> OtherCertificate | None:
-    """What the member was put under, and not taken back from."""
+    """Return the certificate condition that was applied to the member and not yet reverted, or None."""
     with contextlib.suppress(FileNotFoundError):
         return decode((member.notes / _WHICH).read_bytes(), OtherCertificate)
     return None
 
 
 def _seen_last(member: Held) -> Mapping[Figure, float]:
+    """Return the saved result of the last successful handshake with the member, or an empty mapping."""
     with contextlib.suppress(FileNotFoundError):
         return decode((member.notes / _SEEN).read_bytes(), dict[Figure, float])
     return {}
 
 
 def _issue_another(member: Held, which: OtherCertificate) -> None:
+    """Issue and save the expired, rotated, wrongly named or foreign certificate that a condition requires."""
     issued = _issued(member)
     own, names = issued.of(member.spec.name), issued.names_of(member.spec)
     authority = own[AUTHORITY]
@@ -138,13 +147,14 @@ def _issue_another(member: Held, which: OtherCertificate) -> None:
 
 
 def _note_other(member: Held, pair: Pair, authority: str, which: OtherCertificate) -> None:
+    """Save a replacement certificate and its condition in the member's state directory."""
     write_private(member.notes / _OTHER, {CERT: pair.cert, KEY: pair.key, AUTHORITY: authority})
     (member.notes / _SEEN).unlink(missing_ok=True)
     write_durably(member.notes / _WHICH, encode(which))
 
 
 async def _hand_over(member: Held, files: Files, how: OtherCertificate) -> None:
-    """Nothing is done where the member has them and was made to read them."""
+    """Write certificate files into the member's directory and make it reload them, unless both were already done."""
     folder, paths = MemberFolder(Path(member.spec.folder)), _certificates(member).files
     to_read = member.notes / _TO_READ
     if not to_read.exists():
@@ -158,7 +168,10 @@ async def _hand_over(member: Held, files: Files, how: OtherCertificate) -> None:
 
 
 async def _make_read(member: Held, how: OtherCertificate, *, reader: str) -> None:
-    """``reader``: the process that has read the old ones; another one began with the new."""
+    """Make a member reload its certificate, by a restart or a signal, and close its connections if requested.
+
+    ``identity`` is the process that read the old files. A newer process started with the new files, and is left alone.
+    """
     if not member.processes or member.processes[0].identity != reader:
         return
     if how.restart:
@@ -174,28 +187,33 @@ async def _make_read(member: Held, how: OtherCertificate, *, reader: str) -> Non
 
 
 async def _until_answering(member: Held) -> None:
-    """It may never be ready with such a certificate, but it serves it; or it has ended."""
+    """Wait until the member serves any certificate or has exited. It may never become ready with a faulty one."""
     await _until(member, lambda now: now is not None, within_s=_ANSWERS_WITHIN_S)
 
 
 async def _until_back(member: Held) -> None:
-    """Some take a moment to read their files again. Whether it is so, ``look`` tells."""
+    """Wait briefly for the member to serve its original certificate again. ``measure`` verifies the result."""
     own = digest_of(_issued(member).of(member.spec.name)[CERT])
     await _until(member, lambda now: now is not None and now.digest == own, within_s=_BACK_WITHIN_S)
 
 
 async def _until(member: Held, holds: Callable[[Served | None], bool], *, within_s: float) -> None:
-    """Look again and again, as long as it runs. Raises nothing where it never holds."""
+    """Poll the served certificate until ``predicate`` accepts it, the member stops, or time runs out.
+
+    A timeout is not an error.
+    """
     with contextlib.suppress(TimeoutError):
         async with asyncio.timeout(within_s):
-            while _runs(member) and not holds(await _served(member)):  # noqa: ASYNC110  # another process has no event
+            while _runs(member) and not holds(await _served(member)):  # noqa: ASYNC110  # another process offers no event to wait for
                 await asyncio.sleep(_LOOK_EVERY_S)
 
 
 def _runs(member: Held) -> bool:
+    """Return whether the member has a process that is alive and not paused."""
     return any(one.member == member.spec.name and not one.stopped for one in processes.find_marked(member.marker))
 
 
 async def _served(member: Held) -> Served | None:
+    """Return the certificate that the member serves in a new handshake, or None if it does not respond."""
     port = ports_of(member.spec)[_certificates(member).port]
     return await served(member.hands.connect, member.spec.values["member.host"], port, _issued(member).tls())

@@ -1,4 +1,4 @@
-"""A clock of the member's own: what its processes are told when they ask the C library for the time."""
+"""Shift or drift a member's clock: the time that its processes get from the C library."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ _DRIFTING: Final = "meshkit_chaos.environments.kinds.process.clocks.drifting"
 
 
 class OwnClocks:
-    """Holds ``MovedClock``."""
+    """The condition handler that shifts or drifts a member's clock with ``libfaketime``, as a ``MovedClock`` specifies."""
 
     def lacking(self) -> str:
         return "" if library.library() else "libfaketime is not installed (Debian and Ubuntu: apt-get install faketime)"
@@ -89,14 +89,17 @@ class OwnClocks:
 
 
 def _let_other_users_in(top: Path, member: Held) -> None:
-    """Let other users pass through the folders from ``top`` down to the clock file, without listing them."""
+    """Let other users traverse, but not list, the directories from ``top`` down to the clock file."""
     for folder in (member.notes, *member.notes.parents):
         if folder.is_relative_to(top):
             folder.chmod(_MAY_BE_ENTERED)
 
 
 async def _move(member: Held, file: ClockFile, asked_for: Sequence[MovedClock]) -> None:
-    """A clock that is as it is asked for goes on as it does; what keeps it drifting may have died."""
+    """Write the requested shift to the clock file, and start the drift process if the clock must drift.
+
+    A clock that already matches is left alone, unless its drift process has died.
+    """
     was, now = file.moved(), _CLOCK.monotonic_ns()
     moved = was.then(asked_for, now)
     if moved == was and (not moved.gains or _drifting(member)):
@@ -116,14 +119,17 @@ async def _move(member: Held, file: ClockFile, asked_for: Sequence[MovedClock]) 
 
 
 def _set_right(member: Held, file: ClockFile) -> None:
-    """Once more where somebody kept it drifting: a last step may have come behind."""
+    """Reset a member's clock and stop its drift process, then reset again in case that process wrote a last step."""
     file.set_right()
     while _stop_drifting(member):
         file.set_right()
 
 
 def _stop_drifting(member: Held) -> bool:
-    """Whether there was anything to stop. Raises EnvironmentProblem where it does not end."""
+    """Kill the process that drifts a member's clock, and return whether there was one.
+
+    Raises EnvironmentProblem if it cannot be stopped.
+    """
     found = _drifting(member)
     if kill_these(found, within_s=_ENDED_WITHIN_S):
         raise EnvironmentProblem(f"the process that drifts the clock of {member.spec.name} could not be stopped")
@@ -131,14 +137,20 @@ def _stop_drifting(member: Held) -> bool:
 
 
 def _drifting(member: Held) -> list[MarkedProcess]:
+    """Return the helper processes that currently make this member's clock drift."""
     return [process for process in find_marked(member.marker) if process.member == _keeper(member)]
 
 
 def _keeper(member: Held) -> str:
+    """Return the member name with which the helper process that drifts this member's clock is tagged."""
     return f"clock-of-{member.spec.name}"
 
 
 def _variables(member: Held, file: Path) -> dict[str, str]:
+    """Return the environment variables that give a process this member's clock.
+
+    Raises EnvironmentProblem if ``libfaketime`` is not installed.
+    """
     loaded = library.library()
     if loaded is None:
         raise EnvironmentProblem(f"libfaketime, which provides the clock of {member.spec.name}, is no longer installed")

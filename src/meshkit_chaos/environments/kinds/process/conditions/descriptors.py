@@ -1,10 +1,10 @@
-"""Few file descriptors: the soft limit of each process of the member is lowered, its hard limit is left alone.
+"""Limit a member's file descriptors by lowering the soft limit of each of its processes. Hard limits are unchanged.
 
-What each process had open and might open is noted first, and which limits were set. So a process that inherited a limit of ours
-is known by it, and is given the usual one, whoever does it.
+Each process's open descriptors and original limit are recorded first, as are the limits that were set. A process that inherited
+a lowered limit is recognised by its value, so any process can restore the original.
 
-The kernel gives a new descriptor the lowest free number, and refuses one that is not below the limit. So a process whose
-numbers have gaps may fill them: they count as room.
+The kernel gives a new descriptor the lowest free number, and rejects a number that is not below the limit. Gaps in a process's
+descriptor numbers therefore count as free.
 """
 
 from __future__ import annotations
@@ -35,14 +35,14 @@ _LISTENING = "0A"
 
 
 class _Before(Struct, frozen=True, kw_only=True):
-    """A process when the first limit came: its own limit, and the numbers of what it had open."""
+    """A process's original soft limit and open descriptor numbers, from before it was first limited."""
 
     usual: int
     open: tuple[int, ...]
 
 
 class DescriptorLimits:
-    """Holds ``DescriptorLimit``."""
+    """The condition handler that lowers a member's open file limit, as a ``DescriptorLimit`` specifies."""
 
     def lacking(self) -> str:
         return (
@@ -73,7 +73,7 @@ class DescriptorLimits:
             (member.notes / _MORE).unlink(missing_ok=True)
 
     async def look(self, member: Held) -> Mapping[Figure, float] | None:
-        """Of the process that is nearest to its limit: of those that were limited, where there are any."""
+        """Measure the process that is closest to its open file limit, among the limited ones if there are any."""
         before, ours = _noted(member), _ours(member)
         limits = {process: limit for process in member.processes if (limit := _limit(process)) >= 0}
         limited = [process for process, limit in limits.items() if _is_limited(process, limit, before, ours)]
@@ -94,7 +94,7 @@ class DescriptorLimits:
 
 
 def limit_for(more: int, is_open: Collection[int]) -> int:
-    """The limit under which so many more can be opened."""
+    """Return the open file limit that allows exactly ``headroom`` more descriptors besides ``open_fds``."""
     limit = more
     for number in sorted(is_open):
         if number > limit:
@@ -104,7 +104,7 @@ def limit_for(more: int, is_open: Collection[int]) -> int:
 
 
 def room_below(limit: int, is_open: Collection[int]) -> int:
-    """How many more can be opened under a limit."""
+    """Return how many more descriptors a process with ``open_fds`` can open under ``limit``."""
     return limit - sum(number < limit for number in is_open)
 
 
@@ -113,14 +113,14 @@ def is_out_of_descriptors(process: MarkedProcess) -> bool:
 
 
 def _unaccepted(process: MarkedProcess) -> int:
-    """How many connections wait in the queues of the process's listening sockets."""
+    """Return how many connections wait in the accept queues of a process's listening sockets."""
     sockets = set(open_files(process.pid).values())
     rows = (line.split() for table in ("net/tcp", "net/tcp6") for line in proc_text(process.pid, table).splitlines()[1:])
     return sum(int(row[4].partition(":")[2], 16) for row in rows if row[3] == _LISTENING and f"socket:[{row[9]}]" in sockets)
 
 
 def _limit(process: MarkedProcess) -> int:
-    """The soft limit; -1 where there is none, or no such process."""
+    """Return a process's soft open file limit, or -1 if it is unlimited or cannot be read."""
     try:
         return resource.prlimit(process.pid, resource.RLIMIT_NOFILE)[0]
     except (ProcessLookupError, PermissionError):
@@ -128,7 +128,7 @@ def _limit(process: MarkedProcess) -> int:
 
 
 def _open(process: MarkedProcess) -> tuple[int, ...]:
-    """The numbers of the files and connections that it has open; none where it is gone."""
+    """Return the numbers of a process's open file descriptors, or an empty tuple if it is gone."""
     try:
         return tuple(map(int, os.listdir(f"/proc/{process.pid}/fd")))  # noqa: PTH208  # thousands of names
     except OSError:
@@ -136,11 +136,11 @@ def _open(process: MarkedProcess) -> tuple[int, ...]:
 
 
 def _give(member: Held, process: MarkedProcess, before: Mapping[str, _Before], more: int | None) -> None:
-    """Its limit under the condition; its own again where ``more`` is None. Raises OSError."""
+    """Set a process's soft limit to allow ``headroom`` more descriptors, or restore it if that is None. Raises OSError."""
     with contextlib.suppress(ProcessLookupError):
         soft, hard = resource.prlimit(process.pid, resource.RLIMIT_NOFILE)
         known = before.get(process.identity)
-        limit = soft  # unless it is ours, the process has chosen it
+        limit = soft  # unless we set it, the process chose it
         if soft in _numbers(member, _SET) if known else soft in _ours(member):
             limit = known.usual if known else min(_numbers(member, _USUAL))
         if hard != resource.RLIM_INFINITY:
@@ -153,22 +153,24 @@ def _give(member: Held, process: MarkedProcess, before: Mapping[str, _Before], m
 
 
 def _is_limited(process: MarkedProcess, limit: int, before: Mapping[str, _Before], ours: Collection[int]) -> bool:
+    """Return whether a process's open file ``limit`` is one that this tool imposed, and is below its original limit."""
     known = before.get(process.identity)
     return limit in ours and (known is None or limit < known.usual)
 
 
 def _ours(member: Held) -> frozenset[int]:
-    """Limits that were set by us: who has one and is not known has inherited it."""
+    """Return the open file limits that only this tool has set. An unknown process with such a limit inherited it."""
     return _numbers(member, _SET) - _numbers(member, _USUAL)
 
 
 def _numbers(member: Held, note: str) -> frozenset[int]:
+    """Return the limits that are recorded as entry names in the state subdirectory ``name``."""
     folder = member.notes / note
     return frozenset(int(file.name) for file in folder.iterdir()) if folder.exists() else frozenset()
 
 
 def _noted(member: Held) -> dict[str, _Before]:
-    """By identity."""
+    """Return the saved original limit and open descriptors of each process, by process identity."""
     try:
         return decode((member.notes / _BEFORE).read_bytes(), dict[str, _Before])
     except FileNotFoundError:
@@ -176,9 +178,9 @@ def _noted(member: Held) -> dict[str, _Before]:
 
 
 def _note(member: Held) -> dict[str, _Before]:
-    """With those that are new, or have set their own limit since.
+    """Save snapshots of processes that are new or have changed their own limit, and return all snapshots.
 
-    One that was started under the limit has room for what the largest had when that came.
+    A process that started under the limit is allowed as many descriptors as the largest process had when the limit began.
     """
     noted, ours = _noted(member), _ours(member)
     largest = tuple(range(max((len(one.open) for one in noted.values()), default=0)))

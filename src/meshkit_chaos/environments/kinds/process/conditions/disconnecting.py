@@ -1,6 +1,6 @@
-"""End the connections that a member has open, exactly its own: through a copy of each of its sockets, as if it had ended them.
+"""Close a member's open TCP connections through duplicates of its sockets, as if it had closed them itself.
 
-Takes the member's processes. Works for whoever may look into them, in whichever network they are; listening sockets stay.
+This needs permission to inspect the member's processes, and works in any network namespace. Listening sockets stay open.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ _SOCKET: Final = "socket:"
 
 
 def cannot_disconnect() -> str:
-    """Why open connections cannot be ended on this machine; empty where they can."""
+    """Return why other processes' connections cannot be closed on this machine, or an empty string if they can."""
     with socket.socket() as own:
         try:
             os.close(_copied(os.getpid(), own.fileno()))
@@ -30,12 +30,12 @@ def cannot_disconnect() -> str:
 
 
 def disconnect(processes: Iterable[MarkedProcess]) -> int:
-    """How many were ended. Raises OSError where that is forbidden."""
+    """Shut down the TCP connections of these processes and return how many. Raises OSError if that is not permitted."""
     return sum(_ended(connection) for process in processes for connection in _sockets(process))
 
 
 def _sockets(process: MarkedProcess) -> Iterator[socket.socket]:
-    """A copy of each, closed when the next one is asked for."""
+    """Yield a duplicate of each socket of a process. Each duplicate is closed when the next one is requested."""
     try:
         descriptors = [int(link.name) for link in Path(f"/proc/{process.pid}/fd").iterdir() if _is_socket(link)]
     except (FileNotFoundError, ProcessLookupError):
@@ -49,7 +49,7 @@ def _sockets(process: MarkedProcess) -> Iterator[socket.socket]:
         except (ProcessLookupError, FileNotFoundError):
             return
         except OSError as error:
-            if error.errno == errno.EBADF:  # it was closed meanwhile
+            if error.errno == errno.EBADF:  # closed in the meantime
                 continue
             raise
         with socket.socket(fileno=copy) as connection:
@@ -63,6 +63,7 @@ def _is_socket(link: Path) -> bool:
 
 
 def _copied(pid: int, descriptor: int) -> int:
+    """Duplicate another process's file descriptor into this process."""
     process = pidfd_open(pid)
     try:
         return pidfd_getfd(process, descriptor)
@@ -71,7 +72,7 @@ def _copied(pid: int, descriptor: int) -> int:
 
 
 def _ended(connection: socket.socket) -> bool:
-    """Only TCP that has another end."""
+    """Shut down a socket if it is a connected TCP socket, and return whether it was."""
     if connection.family not in {socket.AF_INET, socket.AF_INET6} or connection.type != socket.SOCK_STREAM:
         return False
     try:

@@ -1,4 +1,4 @@
-"""A disk without room: a file fills the member's own until only so much is left. To delete it needs no room."""
+"""Fill a member's dedicated disk with a file until only a given amount is free. Deleting the file needs no space."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _BLOCK: Final = 4096
 
 
 class FullDisks:
-    """Holds ``DiskFill``."""
+    """The condition handler that fills a member's dedicated disk, as a ``DiskFill`` specifies."""
 
     def lacking(self) -> str:
         return lacking_for_disks()
@@ -69,10 +69,10 @@ def _room(folder: Path) -> int:
 
 
 def _stuck_files(member: Held) -> int:
-    """How many files and folders the member tried to extend on its full disk.
+    """Return how many files and directories the member failed to extend on its full disk.
 
-    A refused write still updates the modification time. Writes that need no new block succeed, and are left out: appends that
-    end inside a block, and writes into the middle of a file.
+    A rejected write still updates the modification time. Writes that need no new block succeed and are not counted: appends
+    that end inside a block, and writes into the middle of a file.
     """
     stuck = set()
     with contextlib.suppress(OSError):
@@ -86,7 +86,7 @@ def _stuck_files(member: Held) -> int:
 
 
 def _positions(member: Held) -> dict[str, float]:
-    """Where the member writes in each file that it has open; infinite for a file in append mode."""
+    """Return the member's offset in each of its open files, by path. The offset is infinite in append mode."""
     found: dict[str, float] = {}
     for process in member.processes:
         for descriptor, path in open_files(process.pid).items():
@@ -97,7 +97,10 @@ def _positions(member: Held) -> dict[str, float]:
 
 
 def _leave(file: Path, left: int, member: Held) -> None:
-    """Once for each amount: what the member frees or uses since is its own affair."""
+    """Grow or shrink the filler file so that ``left`` bytes stay free on the member's disk.
+
+    This is done once per amount. Space that the member frees or uses afterwards is not compensated for.
+    """
     notes = member.notes
     noted = [int(word) for word in words_in(notes / _THEN)[1:]] if file.exists() else []
     if noted == [left]:
@@ -111,6 +114,7 @@ def _leave(file: Path, left: int, member: Held) -> None:
 
 
 def _fill(file: Path, left: int) -> None:
+    """Extend the filler file until only ``left`` bytes are free on its file system."""
     descriptor = os.open(file, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o600)
     try:
 
@@ -123,8 +127,10 @@ def _fill(file: Path, left: int) -> None:
 
 
 def take_all_but(left: int, *, room: Callable[[], int], take: Callable[[int], None]) -> None:
-    """``take`` what is there beyond what is to be left. A file system may need some of it for itself, and now and then refuses
-    a large piece although there is room: smaller ones are taken then.
+    """Allocate disk space by calling ``take`` until ``free_bytes`` reports at most ``left`` bytes.
+
+    A file system may need some space for itself, and sometimes rejects a large allocation although it would fit. Smaller
+    allocations are tried then.
     """
     at_once = room()
     while at_once and (before := room()) > left:

@@ -1,7 +1,7 @@
-"""Control groups of members: made below the tool's own, entered by a member's processes, removed when done.
+"""Create a cgroup for a member below the tool's own, move the member's processes into it, and remove it later.
 
-Takes the tree of cgroup v1 or v2 as files. A group of somebody else (a service manager's, a container engine's) is neither
-changed nor left: where the tool stands in one that was not given to it, the controller is said to be lacking.
+Both cgroup v1 and v2 are supported. A cgroup that belongs to another program, such as a service manager or container engine, is
+neither changed nor left. If the tool runs in one that was not delegated to it, the controller is reported as unavailable.
 """
 
 from __future__ import annotations
@@ -20,9 +20,9 @@ from meshkit_chaos.errors import EnvironmentProblem
 Controller = Literal["cpu", "cpuacct", "memory", "blkio", "io"]
 Version = Literal[1, 2]
 Limits = Mapping[Version, Mapping[str, str]]
-"""What is written into which file of a group, by the version of its tree."""
+"""The values to write to a cgroup's files, by cgroup version and file name."""
 PREFIX: Final = "meshkit-chaos-"
-"""What the name of every group of ours begins with; the marker and the member follow."""
+"""The prefix of the name of every cgroup that this tool creates. The marker and the member follow."""
 _PROCESSES: Final = "cgroup.procs"
 _ENABLED: Final = "cgroup.subtree_control"
 _ELSEWHERE: Final = "run as root, outside any other tool's cgroup"
@@ -35,7 +35,7 @@ _LOOK_EVERY_S: Final = 0.01
 
 @dataclass(frozen=True, slots=True)
 class GroupPlace:
-    """Where groups can be made for a controller: ``parent``, and ``home``, where processes go back to."""
+    """The ``parent`` under which a controller's cgroups can be created, and the ``home`` that processes return to."""
 
     parent: Path
     home: Path
@@ -44,13 +44,13 @@ class GroupPlace:
 
 @dataclass(frozen=True, slots=True)
 class GroupTree:
-    """The control groups of a machine. ``own``: /proc/PID/cgroup of whoever makes groups."""
+    """The cgroup hierarchy of a machine. ``own`` is the ``/proc/PID/cgroup`` file of the process that creates cgroups."""
 
     root: Path = Path("/sys/fs/cgroup")
     own: Path = Path("/proc/self/cgroup")
 
     def place(self, controller: Controller) -> GroupPlace:
-        """Raises EnvironmentProblem with the reason where no group can be made for it."""
+        """Return where cgroups for a controller can be created. Raises EnvironmentProblem with the reason if nowhere."""
         paths = self._own_paths()
         if controller in paths:
             place = self._first(controller, self.root / controller, paths[controller])
@@ -61,11 +61,11 @@ class GroupTree:
         return place
 
     def is_first(self, controller: Controller) -> bool:
-        """Whether it has a tree of version 1."""
+        """Return whether a controller uses cgroup v1."""
         return controller in self._own_paths()
 
     def _first(self, controller: Controller, root: Path, own: str) -> GroupPlace:
-        """Version 1: a tree for each controller, and a group below the own one stays within its limits."""
+        """Return where v1 cgroups can be created: below our own, in the controller's tree, so that its limits still apply."""
         if not (root / _PROCESSES).exists():
             raise EnvironmentProblem(f"the {controller} cgroup controller is not mounted at {root}")
         home = _below(root, own)
@@ -74,7 +74,7 @@ class GroupTree:
         return GroupPlace(home, home, 1)
 
     def _second(self, controller: Controller, own: str) -> GroupPlace:
-        """Version 2: one tree, and groups can only be made where no process is, or at its root."""
+        """Return where v2 cgroups can be created: at the root, or in a delegated ancestor that holds no processes."""
         root = self.root if (self.root / "cgroup.controllers").exists() else self.root / "unified"
         if controller not in words_in(root / "cgroup.controllers"):
             raise EnvironmentProblem(f"this kernel has no {controller} cgroup controller")
@@ -89,7 +89,7 @@ class GroupTree:
         raise _of_others(controller, own, _GIVE_AWAY)
 
     def _own_paths(self) -> dict[str, str]:
-        """The own group by controller; under the empty name, that of version 2."""
+        """Return this process's cgroup path by controller. The v2 path has the empty string as its key."""
         found: dict[str, str] = {}
         with contextlib.suppress(OSError):
             for line in self.own.read_text(encoding="utf-8").splitlines():
@@ -100,13 +100,15 @@ class GroupTree:
 
 @dataclass(frozen=True, slots=True)
 class _Group:
+    """A member's cgroup directory, the cgroup that its processes return to, and the cgroup version."""
+
     folder: Path
     home: Path
     version: Version
 
 
 class MemberGroup:
-    """One member's group for a controller. ``notes`` remember where it is, so that whoever comes later finds it."""
+    """One member's cgroup for one controller. Its path is saved in the state directory, so any process can find it."""
 
     def __init__(self, member: Held, controller: Controller) -> None:
         self._member = member
@@ -115,12 +117,12 @@ class MemberGroup:
 
     @property
     def folder(self) -> Path | None:
-        """None where there is none."""
+        """The directory of the cgroup, or None if it does not exist."""
         found = self._noted()
         return found.folder if found is not None else None
 
     def enter(self, tree: GroupTree, limits: Limits) -> Path:
-        """Make it where it is not there, set its limits, and move all processes of the member there."""
+        """Create the cgroup if necessary, set its limits, and move all the member's processes into it."""
         member = self._member.spec.name
         try:
             group = self._noted() or self._make(tree)
@@ -135,7 +137,7 @@ class MemberGroup:
         return folder
 
     def leave(self, limits: Limits) -> None:
-        """Lift its limits; where nothing else is limited there, let the processes out and remove it."""
+        """Lift the cgroup's limits by writing ``limits``. If nothing else is limited, move its processes out and remove it."""
         group = self._noted()
         if group is None:
             return
@@ -150,7 +152,7 @@ class MemberGroup:
             for _ in range(_LOOKS):
                 pids = processes_in(folder)
                 for pid in pids:
-                    with contextlib.suppress(OSError):  # its home is gone: without limits it may as well stay
+                    with contextlib.suppress(OSError):  # its home cgroup is gone; staying is harmless
                         _move(pid, group.home)
                 if not pids:
                     break
@@ -158,7 +160,7 @@ class MemberGroup:
                 folder.rmdir()
 
     def remove(self) -> str:
-        """After the member's processes have ended; what is left, in words."""
+        """Remove the cgroup after the member's processes have exited. Returns an error message, or an empty string."""
         folder = self.folder
         for _ in range(_REMOVED_WITHIN if folder else 0):
             assert folder is not None
@@ -167,13 +169,13 @@ class MemberGroup:
             except FileNotFoundError:
                 return ""
             except OSError:
-                time.sleep(_LOOK_EVERY_S)  # its last process is just ending
+                time.sleep(_LOOK_EVERY_S)  # its last process is still exiting
                 continue
             return ""
         return f"the cgroup {folder} still exists" if folder else ""
 
     def _make(self, tree: GroupTree) -> _Group:
-        """Noted before it is made."""
+        """Record the cgroup's path in the state directory, then create the cgroup."""
         place = tree.place(self._controller)
         group = _Group(place.parent / self._name, place.home, place.version)
         self._note.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
@@ -184,7 +186,7 @@ class MemberGroup:
         return group
 
     def _noted(self) -> _Group | None:
-        """As it was noted, if it is there. Only a group that bears the member's name is ever believed to be one."""
+        """Return the recorded cgroup if it exists. A recorded path is trusted only if it has this member's cgroup name."""
         try:
             folder, home, version = self._note.read_text(encoding="utf-8").splitlines()
         except (OSError, ValueError):
@@ -194,11 +196,12 @@ class MemberGroup:
 
     @property
     def _name(self) -> str:
+        """The name of the cgroup's directory, which includes the marker and the member's name."""
         return f"{PREFIX}{self._member.marker}-{self._member.spec.name}"
 
 
 def lacking_in(tree: GroupTree, *controllers: Controller) -> str:
-    """Why no group can be made for one of them; empty where it can."""
+    """Return why cgroups cannot be created for one of the controllers, or an empty string if they can for all."""
     for controller in controllers:
         try:
             tree.place(controller)
@@ -208,17 +211,17 @@ def lacking_in(tree: GroupTree, *controllers: Controller) -> str:
 
 
 def processes_in(folder: Path) -> frozenset[int]:
-    """Those in the group; none where it is gone."""
+    """Return the pids in a cgroup, or an empty set if the cgroup is gone."""
     return frozenset(int(word) for word in words_in(folder / _PROCESSES) if word != "0")
 
 
 def figures_in(path: Path) -> dict[str, int]:
-    """A file of names and numbers, a line each."""
+    """Parse a file with one ``name number`` pair per line, such as ``cpu.stat``."""
     return dict(_pairs(_lines(path)))
 
 
 def number_in(path: Path) -> int:
-    """A file that holds one number; 0 where it cannot be read."""
+    """Return the integer at the start of a file, or 0 if there is none or the file is unreadable."""
     words = words_in(path)
     return int(words[0]) if words and words[0].lstrip("-").isdecimal() else 0
 
@@ -229,19 +232,19 @@ def _move(pid: int, group: Path) -> None:
 
 
 def _is_limited(folder: Path) -> bool:
-    """Whether another condition still limits something there: in version 2 all of them share a group."""
+    """Return whether a cgroup still has a CPU, memory or I/O limit. In cgroup v2, all conditions share one cgroup."""
     limits = (folder / name for name in ("cpu.max", "memory.max", "io.max"))
     return any(words and words[0] != "max" for words in map(words_in, limits))
 
 
 def _below(root: Path, own: str) -> Path:
-    """In a container the own group may be the root of what can be seen."""
+    """Return the directory of the cgroup ``own``, or ``root`` if, as in a container, only that subtree is visible."""
     folder = root / own.strip("/")
     return folder if folder.is_dir() else root
 
 
 def _is_delegated(folder: Path) -> bool:
-    """Whether its manager gave it away to be divided further, as systemd notes it."""
+    """Return whether systemd has marked a cgroup as delegated, which allows creating child cgroups."""
     for name in _DELEGATED:
         with contextlib.suppress(OSError):
             if os.getxattr(folder, name) == b"1":
@@ -250,6 +253,7 @@ def _is_delegated(folder: Path) -> bool:
 
 
 def _of_others(controller: str, own: str, hint: str) -> EnvironmentProblem:
+    """Build the error for running inside a cgroup that belongs to another program."""
     said = (
         f"this command runs in a {controller} cgroup that belongs to another program ({own}), so it cannot create child cgroups"
     )
@@ -257,11 +261,12 @@ def _of_others(controller: str, own: str, hint: str) -> EnvironmentProblem:
 
 
 def words_in(path: Path) -> list[str]:
-    """None where it cannot be read."""
+    """Return the whitespace-separated words of a file, or an empty list if it is unreadable."""
     return " ".join(_lines(path)).split()
 
 
 def _lines(path: Path) -> list[str]:
+    """Return the lines of a file, or an empty list if it is unreadable."""
     try:
         return path.read_text(encoding="utf-8").splitlines()
     except OSError:
@@ -269,6 +274,7 @@ def _lines(path: Path) -> list[str]:
 
 
 def _pairs(lines: Iterable[str]) -> Iterator[tuple[str, int]]:
+    """Yield the name and value of each ``name number`` line, skipping other lines."""
     for line in lines:
         name, _, number = line.partition(" ")
         if number.strip().isdecimal():

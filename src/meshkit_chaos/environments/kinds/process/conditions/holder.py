@@ -1,4 +1,7 @@
-"""What brings one kind of condition about on local processes. It remembers nothing: another process may undo it."""
+"""The interface for handlers that each impose one kind of condition on local processes.
+
+A handler keeps no state in memory, so another process can revert the condition.
+"""
 
 from __future__ import annotations
 
@@ -17,10 +20,11 @@ from meshkit_chaos.scenario.environment import EnvironmentDescription
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Held:
-    """One member as a holder sees it: ``processes`` are those that run now, its main one first.
+    """One member as a condition handler sees it.
 
-    ``notes``: a folder of this member and this kind alone, there from the first condition until the environment is taken down.
-    ``starting``: it was launched and is not ready yet, so what it uses now is not what it needs.
+    ``processes`` are its running processes, with the main one first. ``state_dir`` is a directory for this member and this kind
+    of condition alone, which exists from the first condition until teardown. ``starting`` means that the member was launched
+    but is not ready, so its current resource use is not representative.
     """
 
     spec: MemberSpec
@@ -33,30 +37,34 @@ class Held:
 
 
 class Holder(Protocol):
-    """Every method may be called twice, or after one that was broken off by a kill. They raise EnvironmentProblem."""
+    """The implementation of one kind of condition, such as a CPU limit, for local processes.
+
+    Every method may be called twice, or after a call that was interrupted by a kill. Methods raise EnvironmentProblem.
+    """
 
     def lacking(self) -> str:
-        """Why this machine cannot do it, with what would help; empty where it can. Leaves no trace."""
+        """Return why this machine cannot impose the condition, with a remedy, or an empty string. Has no side effects."""
         ...
 
     def variables(self, member: Held) -> Mapping[str, str]:
-        """What the member's process environment needs from its first start on, so that it can be imposed later.
+        """Return the environment variables that a member needs from its first start for the condition to work later.
 
-        Asked before each start, with no ``processes``. What it points to may be made in ``notes``.
+        This is called before each start, with empty ``processes``. Files that the variables refer to may be created in
+        ``state_dir``.
         """
         ...
 
     async def apply(self, member: Held, conditions: Sequence[Condition]) -> None:
-        """Make exactly these hold, the strictest of them; with none the member is as it was before the first.
+        """Enforce the strictest of these conditions on a member, or restore its original state if there are none.
 
-        Called again whenever the member was launched meanwhile, and once more when it is ready.
+        This is called again whenever the member is launched, and once more when it is ready.
         """
         ...
 
     async def look(self, member: Held) -> Mapping[Figure, float] | None:
-        """What is truly in force, in figures that were measured; None where nothing is."""
+        """Return measurements of the condition that is actually in force on a member, or None if there is none."""
         ...
 
     def end(self, member: Held) -> Sequence[str]:
-        """The environment is taken down, its processes have ended. Remove what lies outside its folder; say what is left."""
+        """Remove resources outside the data directory at teardown, after the member has exited, and describe leftovers."""
         ...

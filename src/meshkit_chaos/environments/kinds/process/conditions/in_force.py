@@ -1,7 +1,7 @@
-"""What members are under: written down before it is done, done, looked at, and taken back, by whoever comes.
+"""Impose, measure and lift conditions on members, recording each on disk first so that any process can lift it.
 
-Each layer is a small file in the environment's data folder, so a watchdog or ``recover`` knows it without the runner. It is
-forgotten after it was lifted, never before: broken off between, it is lifted again.
+Each layer is a small file in the environment's data directory, so the watchdog or ``recover`` can find it without the runner.
+The file is deleted only after the layer is lifted, so an interrupted lift is repeated.
 """
 
 from __future__ import annotations
@@ -35,16 +35,19 @@ _FOLDER: Final = ".conditions"
 _LAYERS: Final = "layers"
 _LOOKS: Final = 5
 _LOOK_EVERY_S: Final = 0.005
-"""Just after its start a process does not bear its marker yet."""
+"""A process does not have its marker immediately after it starts."""
 _THROTTLES: Final[tuple[ConditionName, ...]] = ("limit-io", "limit-cpu")
 SIGNAL_PATIENCE_S: Final = 0.05
 NOBODY: Final = "a condition that no run applied"
-"""The layer under which what is in force is seen when no file tells of it."""
+"""The layer name reported for a condition that is in force but has no record."""
 Running = Callable[[], Mapping[str, tuple[MarkedProcess, ...]]]
 
 
 class MemberConditions:
-    """Of the members whose data lies in ``data``. ``running``: their processes now, by member."""
+    """The conditions and actions imposed on the local members whose data directory is ``data``.
+
+    ``running`` returns the current processes of each member.
+    """
 
     def __init__(
         self, data: Path, marker: str, description: EnvironmentDescription, running: Running, *, hands: NearHands
@@ -56,9 +59,9 @@ class MemberConditions:
         self._changing: set[tuple[str, ConditionName]] = set()
 
     def equipped(self, spec: MemberSpec) -> MemberSpec:
-        """The member with all that it needs from its first start on: its certificates, and what the document's offers need.
+        """Return the member spec with its certificates, and the variables that the environment's conditions need at launch.
 
-        Never to be written down: a private key is among its files.
+        The result contains a private key, so it must never be saved.
         """
         names = [name for name in offered(self._description) if name in HOLDERS and spec.of_mesh]
         held = ((HOLDERS[name], self._held(spec, name, ())) for name in names)
@@ -66,7 +69,7 @@ class MemberConditions:
         return with_certificates(structs.replace(spec, env={**spec.env, **more}), self._description, self._folder.parent)
 
     async def change(self, call: Impose | Lift, spec: MemberSpec) -> None:
-        """Impose a layer or lift it, and return once it is so."""
+        """Impose or lift one layer on a member, and return once that is complete."""
         name = condition_name(call.condition) if isinstance(call, Impose) else call.condition
         if isinstance(call, Impose) and name not in offered(self._description):
             said = f"environment {self._description.name} does not support {name}"
@@ -80,11 +83,12 @@ class MemberConditions:
             main = self._running().get(spec.name, ())[:1]
             await self._change(call, spec, name)
             if [one.identity for one in main] != [one.identity for one in self._running().get(spec.name, ())[:1]]:
-                await self.started(spec, ready=True)  # the holder has restarted the member
+                await self.started(spec, ready=True)  # the handler restarted the member
         finally:
             self._changing.discard((spec.name, name))
 
     async def _change(self, call: Impose | Lift, spec: MemberSpec, name: ConditionName) -> None:
+        """Record a layer and then apply it, or lift a layer and then delete its record."""
         file = self._notes(spec, name) / _LAYERS / hashlib.sha256(call.layer.encode()).hexdigest()[:32]
         if isinstance(call, Impose):
             self._write(file, call)
@@ -94,9 +98,9 @@ class MemberConditions:
             file.unlink(missing_ok=True)
 
     async def started(self, spec: MemberSpec, *, ready: bool) -> None:
-        """Put a newly launched member under its conditions: at once, and again when it is ready.
+        """Reapply a member's conditions after it is launched. Called at once, and again when it is ready.
 
-        Servers set their own limits while they start. A holder that restarts the member goes on by itself.
+        Servers set their own limits while they start. A handler that is itself restarting the member is skipped.
         """
         for name in self._ever(spec.name):
             if (spec.name, name) not in self._changing and _layers(self._notes(spec, name)):
@@ -104,9 +108,9 @@ class MemberConditions:
 
     @contextlib.asynccontextmanager
     async def yielding(self, spec: MemberSpec, *, after_s: float | None) -> AsyncIterator[None]:
-        """Lift the member's throttles for the rest of the block if it takes longer than ``after_s``.
+        """Lift the member's throttles for the rest of the ``with`` block if it takes longer than ``after_s``.
 
-        A process that waits for a throttled disk obeys no signal, not even SIGKILL.
+        A process that waits for a throttled disk reacts to no signal, not even SIGKILL.
         """
         throttles = [name for name in _THROTTLES if after_s is not None and _layers(self._notes(spec, name))]
         lifted: list[ConditionName] = []
@@ -127,16 +131,19 @@ class MemberConditions:
                 await self._apply(name, spec)
 
     async def lift_throttles(self, specs: Iterable[MemberSpec]) -> None:
-        """Before a teardown, so that members can end in time. A cgroup that is left is reported by ``end``."""
+        """Lift CPU and I/O throttles before teardown, so that members can exit in time.
+
+        Errors are ignored, because ``clean_up`` reports any leftover cgroup.
+        """
         for spec in specs:
             for name in set(_THROTTLES) & set(self._ever(spec.name)):
                 with contextlib.suppress(EnvironmentProblem, OSError):
                     await HOLDERS[name].apply(self._held(spec, name), ())
 
     async def seen(self, spec: MemberSpec, running: tuple[MarkedProcess, ...]) -> dict[str, Reading]:
-        """By layer, what is truly in force now. What holds although no layer is left is told as well.
+        """Return measurements of what is in force on a member, by layer, including conditions that have no record.
 
-        ``running``: its processes. To search them takes long enough to hold up what is due meanwhile.
+        The caller passes the member's processes as ``running``, because scanning for them would delay other scheduled work.
         """
         found = await self._acts.seen(spec, frozen=bool(running) and running[0].stopped)
         for name in self._ever(spec.name):
@@ -144,14 +151,14 @@ class MemberConditions:
             layers = [call.layer for call in _layers(member.notes)]
             figures = await HOLDERS[name].look(member)
             if figures is None and layers and not member.processes:
-                figures = {}  # whatever is started next is under it
+                figures = {}  # it applies to the next process that starts
             if figures is not None:
                 layers = layers or [f"{NOBODY} ({name})"]
                 found |= {layer: Reading.of(name, figures) for layer in layers}
         return dict(sorted(found.items()))
 
     def end(self, specs: Mapping[str, MemberSpec]) -> tuple[str, ...]:
-        """Remove what lies outside the data folder; what is left, in words."""
+        """Remove the conditions' resources outside the data directory, and return a description of each leftover."""
         left: list[str] = []
         for spec in specs.values():
             for name in self._ever(spec.name):
@@ -161,7 +168,10 @@ class MemberConditions:
     async def _apply(
         self, name: ConditionName, spec: MemberSpec, *, without: str | None = None, starting: bool = False
     ) -> None:
-        """Again for what was started while it was done: a process may have come before its parent was held."""
+        """Apply a member's recorded conditions of one kind, except the layer ``without``.
+
+        This repeats while new processes appear, because a child may have been forked before its parent was limited.
+        """
         known: frozenset[str] = frozenset()
         for _ in range(_LOOKS):
             member = replace(self._held(spec, name), starting=starting)
@@ -174,12 +184,12 @@ class MemberConditions:
             await asyncio.sleep(0 if found else _LOOK_EVERY_S)
 
     def _ever(self, member: str) -> tuple[ConditionName, ...]:
-        """The conditions that the member was ever under."""
+        """Return the kinds of condition that have a state directory for this member, whether or not they are active."""
         folder = self._folder / member
         return tuple(name for name in HOLDERS if (folder / name).exists()) if folder.exists() else ()
 
     def _held(self, spec: MemberSpec, name: ConditionName, processes: tuple[MarkedProcess, ...] | None = None) -> Held:
-        """``processes``: where they are known already."""
+        """Build the context for a condition handler. The member's processes are looked up unless they are given."""
         return Held(
             spec=spec,
             marker=self._marker,
@@ -190,10 +200,12 @@ class MemberConditions:
         )
 
     def _notes(self, spec: MemberSpec, name: ConditionName) -> Path:
+        """Return the state directory for one kind of condition on one member."""
         return self._folder / spec.name / name
 
     @staticmethod
     def _write(file: Path, call: Impose) -> None:
+        """Record a layer durably, before it is applied. Raises EnvironmentProblem."""
         try:
             file.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
             write_durably(file, encode(call))
@@ -203,14 +215,14 @@ class MemberConditions:
 
 
 def _signal_patience(call: Impose | Lift, description: EnvironmentDescription) -> float | None:
-    """How long a throttled process may take to obey the call's signal; None if the call sends none."""
+    """Return how many seconds a throttled process may take to react to the call's signal, or None if it sends none."""
     if not isinstance(call, Impose) or not isinstance(call.condition, ProcessHit):
         return None
     return description.stop_within.seconds / 2 if call.condition.act == "stop" else SIGNAL_PATIENCE_S
 
 
 def _layers(notes: Path) -> list[Impose]:
-    """Those written down, oldest first. One that was never wholly written was never done."""
+    """Return the recorded layers, oldest first. An incomplete record is skipped, because it was never applied."""
     found = []
     folder = notes / _LAYERS
     for file in sorted(folder.iterdir(), key=lambda file: file.stat().st_mtime_ns) if folder.exists() else ():

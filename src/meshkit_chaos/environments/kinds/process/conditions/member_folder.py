@@ -1,6 +1,6 @@
-"""Small files in a member's folder, replaced while it runs: nothing outside, though its user may put links there.
+"""Read and replace small files in a running member's directory, without following links out of it.
 
-Takes paths below the folder. Refuses, with OSError, one that leads through a link.
+The member's user may have placed links there. A path that leads through a link raises OSError.
 """
 
 from __future__ import annotations
@@ -17,13 +17,13 @@ _LARGEST: Final = 1024 * 1024
 
 
 class MemberFolder:
-    """Each path is entered step by step from the folder on, so that no link leads out."""
+    """A member's directory, in which paths are opened one component at a time so that no link can lead outside."""
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
 
     def text(self, path: str) -> str:
-        """Empty where there is no such file."""
+        """Return the content of a file below the directory, or an empty string if it does not exist."""
         with contextlib.suppress(FileNotFoundError), self._above(path) as (folder, name):
             descriptor = os.open(name, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC, dir_fd=folder)
             with os.fdopen(descriptor, "rb") as file:
@@ -31,7 +31,10 @@ class MemberFolder:
         return ""
 
     def replace(self, path: str, text: str) -> None:
-        """At once, for the eyes of the folder's own user alone. On a full disk the file is overwritten in place."""
+        """Atomically replace a file with one that only the directory's owner can read.
+
+        On a full disk, the file is overwritten in place instead.
+        """
         try:
             self._rename_over(path, text)
         except OSError as error:
@@ -40,6 +43,7 @@ class MemberFolder:
             self._overwrite(path, text)
 
     def _overwrite(self, path: str, text: str) -> None:
+        """Overwrite a file in place, which needs no new disk space. Raises OSError if the file is a link."""
         with self._above(path) as (folder, name):
             descriptor = os.open(name, os.O_WRONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC, dir_fd=folder)
             with os.fdopen(descriptor, "wb") as file:
@@ -49,6 +53,7 @@ class MemberFolder:
                 file.truncate()
 
     def _rename_over(self, path: str, text: str) -> None:
+        """Write a private temporary file and rename it over ``path``."""
         with self._above(path) as (folder, name):
             new, owner = f".{name}.new", os.fstat(folder)
             with contextlib.suppress(FileNotFoundError):
@@ -62,7 +67,7 @@ class MemberFolder:
 
     @contextlib.contextmanager
     def _above(self, path: str) -> Iterator[tuple[int, str]]:
-        """The folder that holds it, entered step by step, and its name there."""
+        """Yield a descriptor of a path's parent directory, opened without following links, and the file's name."""
         *steps, name = PurePosixPath(path).parts
         folder = os.open(self._folder, _INTO)
         try:

@@ -1,7 +1,7 @@
-"""Little memory: a limit for all processes of the member together, at which the kernel takes back what it can, then kills.
+"""Limit the combined memory of a member's processes with a cgroup. At the limit, the kernel reclaims, then kills.
 
-What a process had before it came into the group is counted where it was. So the limit there is what the member may use in all,
-less what is not counted: the same for the process that was hit and for one that is started in its place.
+Memory that a process had before it joined the cgroup stays charged to its old cgroup. The limit is therefore the member's total
+allowance minus that uncharged memory, so a running process and its replacement get the same allowance.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ _NO_LIMIT: Final[Limits] = {1: {"memory.limit_in_bytes": "-1"}, 2: {"memory.max"
 
 
 class MemoryLimits:
-    """Holds ``MemoryLimit``."""
+    """The condition handler that limits a member's memory with a cgroup, as a ``MemoryLimit`` specifies."""
 
     def __init__(self, tree: GroupTree | None = None, proc: Path = _PROC) -> None:
         self._tree, self._proc = tree or GroupTree(), proc
@@ -62,14 +62,14 @@ class MemoryLimits:
             noted.write_text(str(used), encoding="ascii")
         before = number_in(noted)
         in_all = before + min(round(one.more + one.growth * before) for one in limits)
-        if words_in(member.notes / _SINCE)[:1] != [str(in_all)]:  # what an earlier limit caused proves nothing about this one
+        if words_in(member.notes / _SINCE)[:1] != [str(in_all)]:  # hits of an earlier limit must not count
             (member.notes / _SINCE).write_text(f"{in_all} {_times_at_limit(group.folder)}", encoding="ascii")
         try:
             group.enter(self._tree, _limited_to(in_all - max(0, used - _counted(group.folder))))
         except EnvironmentProblem as error:
             if group.folder is None or getattr(error.__cause__, "errno", None) != errno.EBUSY:
                 raise
-            # cgroup v1 rejects a limit below what it cannot reclaim: the member keeps that, and gets no more
+            # cgroup v1 rejects a limit below what it cannot reclaim, so cap the member at its current usage.
             group.enter(self._tree, _limited_to(number_in(group.folder / "memory.usage_in_bytes") + _LEAST))
 
     async def look(self, member: Held) -> Mapping[Figure, float] | None:
@@ -90,23 +90,26 @@ class MemoryLimits:
         return [left] if left else []
 
     def _used(self, member: Held) -> int:
-        """What the member's processes have for themselves, in bytes."""
+        """Return the anonymous resident memory of all the member's processes, in bytes."""
         files = (self._proc / str(process.pid) / "status" for process in member.processes)
         return sum(1024 * _kilobytes(file, "RssAnon:") for file in files)
 
 
 def _limited_to(size: int) -> Limits:
+    """Return the cgroup v1 and v2 settings that limit memory to ``size`` bytes and disable swapping."""
     text = str(max(_LEAST, size))
     return {1: {"memory.swappiness": "0", "memory.limit_in_bytes": text}, 2: {"memory.swap.max": "0", "memory.max": text}}
 
 
 def _times_at_limit(folder: Path | None) -> int:
+    """Return how often the cgroup in ``folder`` has hit its memory limit."""
     if folder is None:
         return 0
     return figures_in(folder / "memory.events").get("max", 0) or number_in(folder / "memory.failcnt")
 
 
 def _kilobytes(status: Path, name: str) -> int:
+    """Return the field ``name`` of a ``/proc/PID/status`` file in kilobytes, or 0 if it is unavailable."""
     try:
         lines = status.read_text(encoding="utf-8", errors="replace").splitlines()
     except OSError:
@@ -115,6 +118,6 @@ def _kilobytes(status: Path, name: str) -> int:
 
 
 def _counted(folder: Path | None) -> int:
-    """What of it the group has counted."""
+    """Return the anonymous memory that is charged to the cgroup in ``folder``."""
     found = figures_in(folder / "memory.stat") if folder is not None else {}
     return found.get("anon", found.get("rss", 0))

@@ -1,4 +1,4 @@
-"""Whether this machine can put members under what a plan asks for: told before anything is deployed."""
+"""Check, before anything is deployed, whether this machine can impose the conditions that a plan needs."""
 
 from __future__ import annotations
 
@@ -16,8 +16,8 @@ _SYS_RESOURCE: Final = 24
 
 
 def lacking_for(plan: Plan) -> Iterator[str]:
-    """Each fault that local processes on this machine cannot be put under, with the reason."""
-    from meshkit_chaos.environments.kinds.process.clocks.deaf import unmoved  # noqa: PLC0415  # the watchdog never resolves
+    """Yield a message with the reason for each fault of a plan that this machine cannot inject into local processes."""
+    from meshkit_chaos.environments.kinds.process.clocks.deaf import unmoved  # noqa: PLC0415  # the watchdog never needs it
 
     if plan.environment.disk and (reason := lacking("fill-disk")):
         yield f"separate disks for members (`disk`) are not possible on this machine: {reason}"
@@ -38,7 +38,7 @@ def lacking_for(plan: Plan) -> Iterator[str]:
 
 
 def _limits_of_others(plan: Plan, target: Target) -> Iterator[str]:
-    """The kernel lets only a whole root change what another user's processes may have."""
+    """Yield a message if targets run as another user and we lack CAP_SYS_RESOURCE, which changing their limits needs."""
     if has_capability(_SYS_RESOURCE):
         return
     members = target.names or plan.capabilities.members

@@ -1,4 +1,4 @@
-"""Little time on the processor: a quota for all processes of the member together, and what they truly got under it."""
+"""Limit the combined CPU time of a member's processes with a cgroup quota, and measure what they actually got."""
 
 from __future__ import annotations
 
@@ -27,7 +27,10 @@ _SINCE: Final = "since"
 
 
 class CpuLimits:
-    """Holds ``CpuLimit``. Version 1 of control groups limits in one tree and counts in another one."""
+    """The condition handler that sets a CPU quota on a member, as a ``CpuLimit`` specifies.
+
+    cgroup v1 limits CPU time in one tree and accounts for it in another.
+    """
 
     def __init__(self, tree: GroupTree | None = None) -> None:
         self._tree = tree or GroupTree()
@@ -78,23 +81,25 @@ class CpuLimits:
 
 
 def _quota(group: Path) -> int | None:
-    """Microseconds in each period; None where there is no limit."""
+    """Return a cgroup's CPU quota in microseconds per period, or None if it has no limit."""
     quota = number_in(group / "cpu.max") or number_in(group / "cpu.cfs_quota_us")
     return quota if quota > 0 else None
 
 
 def _used_ns(group: Path, counted: Path | None) -> int:
+    """Return the CPU time that a cgroup has used, from the v1 ``accounting`` cgroup if there is one."""
     if counted is not None:
         return number_in(counted / "cpuacct.usage")
     return figures_in(group / "cpu.stat").get("usage_usec", 0) * 1000
 
 
 def _held_back(group: Path) -> int:
+    """Return the number of periods in which a cgroup's CPU time was throttled."""
     return figures_in(group / "cpu.stat").get("nr_throttled", 0)
 
 
 def _since(member: Held) -> tuple[int, int, int, int]:
-    """The quota, when it was set, and what was used and held back until then. Zeros where it was not noted."""
+    """Return the saved CPU quota, the time it was set, and the usage and throttle count then, or zeros if unsaved."""
     try:
         quota, began, used, held_back = map(int, (member.notes / _SINCE).read_text(encoding="ascii").split())
     except (OSError, ValueError):

@@ -1,4 +1,4 @@
-"""Refusals that a member reports in its own log. The kernel counts neither refused descriptors nor refused writes."""
+"""Count "disk full" and "too many open files" errors in a member's log, because the kernel counts neither."""
 
 from __future__ import annotations
 
@@ -15,18 +15,18 @@ NO_SPACE: Final = re.compile(rb"no space left on device|ENOSPC|disk is full|not 
 NO_DESCRIPTORS: Final = re.compile(rb"too many open files|EMFILE|no file descriptors available", re.IGNORECASE)
 _OFFSET: Final = "log-offset"
 _WINDOW: Final = 2**18
-"""A member that is refused in a loop logs megabytes a second, so only the first and the last part are searched."""
+"""A member that fails in a loop logs megabytes a second, so only the first and the last part are searched."""
 
 
 def count_from_now(member: Held) -> None:
-    """Ignore what the member has logged so far. Raises OSError."""
+    """Save the current size of a member's log, so that earlier errors are not counted. Raises OSError."""
     log = Path(member.spec.log)
     member.notes.mkdir(parents=True, exist_ok=True, mode=0o700)
     (member.notes / _OFFSET).write_text(str(log.stat().st_size if log.exists() else 0), encoding="ascii")
 
 
 def logged_refusals(member: Held, pattern: re.Pattern[bytes]) -> int:
-    """How often the pattern was logged since ``count_from_now``, at least."""
+    """Return a lower bound on how often the member has logged ``pattern`` since ``save_log_offset``."""
     start = number_in(member.notes / _OFFSET)
     with contextlib.suppress(OSError):
         descriptor = os.open(member.spec.log, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC)

@@ -1,6 +1,6 @@
-"""A slow disk: what the member's processes may read and write there in a second, and what the disk truly did meanwhile.
+"""Throttle a member's disk reads and writes with a cgroup, and measure what the disk actually did.
 
-The disk is the member's own, so all that it does is done for the member, and its own counters tell how much that was.
+The disk is dedicated to the member, so the device's own counters measure the member's I/O.
 """
 
 from __future__ import annotations
@@ -32,12 +32,12 @@ _DEVICES: Final = Path("/sys/dev/block")
 _SECTOR: Final = 512
 _SINCE: Final = "since"
 _IN_FLIGHT: Final = 8
-"""The place, in a device's ``stat``, of the number of requests that it is working on."""
+"""The index of the number of in-flight requests in a device's ``stat`` file."""
 _WAITING_FOR_S: Final = 0.01
 
 
 class SlowDisks:
-    """Holds ``IoLimit``."""
+    """The condition handler that throttles I/O on a member's dedicated disk, as an ``IoLimit`` specifies."""
 
     def __init__(self, tree: GroupTree | None = None) -> None:
         self._tree = tree or GroupTree()
@@ -95,7 +95,7 @@ class SlowDisks:
 
 
 async def _throttled_threads(member: Held) -> int:
-    """How many threads wait for the member's disk while that disk does nothing: only the throttle can be holding them."""
+    """Return how many threads wait for the member's disk while it is idle, which only the throttle can cause."""
     file = _DEVICES / _device(member) / "stat"
     before, waiting = words_in(file), _waiting_threads(member)
     if not waiting or before[_IN_FLIGHT : _IN_FLIGHT + 1] != ["0"]:
@@ -106,7 +106,7 @@ async def _throttled_threads(member: Held) -> int:
 
 
 def _waiting_threads(member: Held) -> set[str]:
-    """The threads in uninterruptible sleep, in a system call on a file of the member's disk."""
+    """Return the member's threads that are in uninterruptible sleep in a system call on a file of its disk."""
     device, found = Path(member.spec.folder).stat().st_dev, set()
     for process in member.processes:
         with contextlib.suppress(OSError):
@@ -118,7 +118,10 @@ def _waiting_threads(member: Held) -> set[str]:
 
 
 def _device_in_call(pid: int, thread: str) -> int | None:
-    """The device of the descriptor that is the call's first argument: 0 if it is none, None if ptrace restrictions hide it."""
+    """Return the device of the descriptor that is the first argument of a thread's current system call.
+
+    Returns 0 if the argument is not a descriptor, and None if ptrace restrictions hide it.
+    """
     try:
         first = Path(f"/proc/{pid}/task/{thread}/syscall").read_text(encoding="ascii").split()[1]
         return Path(f"/proc/{pid}/fd/{int(first, 16)}").stat().st_dev
@@ -129,12 +132,13 @@ def _device_in_call(pid: int, thread: str) -> int | None:
 
 
 def _device(member: Held) -> str:
+    """Return the ``major:minor`` number of the device that holds the member's directory."""
     number = Path(member.spec.folder).stat().st_dev
     return f"{os.major(number)}:{os.minor(number)}"
 
 
 def _written(device: str, size: int, operations: int) -> Limits:
-    """0 is no limit."""
+    """Return the cgroup settings that limit a device to ``size`` bytes and ``operations`` per second. 0 is no limit."""
     first = {f"blkio.throttle.{way}_bps_device": f"{device} {size}" for way in ("read", "write")}
     first |= {f"blkio.throttle.{way}_iops_device": f"{device} {operations}" for way in ("read", "write")}
     amount, often = size or "max", operations or "max"
@@ -142,7 +146,7 @@ def _written(device: str, size: int, operations: int) -> Limits:
 
 
 def _done(device: str) -> tuple[int, int, int, int]:
-    """Bytes read and written, reads and writes, since the disk is there."""
+    """Return a device's cumulative bytes read, bytes written, read operations and write operations."""
     words = words_in(_DEVICES / device / "stat")
     if len(words) < 7:
         return 0, 0, 0, 0
@@ -150,6 +154,6 @@ def _done(device: str) -> tuple[int, int, int, int]:
 
 
 def _since(member: Held) -> tuple[int, ...]:
-    """The limits, when they were set, and what the disk had done until then. Zeros where it was not noted."""
+    """Return the saved I/O limits, the time they were set, and the disk counters then, or zeros if unsaved."""
     found = tuple(map(int, words_in(member.notes / _SINCE)))
     return found if len(found) == 7 else (0,) * 7

@@ -1,4 +1,4 @@
-"""Which module brings which condition about. They are imported when they are needed."""
+"""The handler for each kind of condition. This module is imported only when it is needed."""
 
 from __future__ import annotations
 
@@ -26,5 +26,5 @@ HOLDERS: Final[dict[ConditionName, Holder]] = {
 
 
 def lacking(name: ConditionName) -> str:
-    """Why this machine cannot do it; empty where it can."""
+    """Return why this machine cannot impose a kind of condition, or an empty string if it can."""
     return HOLDERS[name].lacking() if name in HOLDERS else ""
